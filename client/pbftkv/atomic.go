@@ -57,6 +57,10 @@ type Add struct {
 	// TTL, unless it is 0, is the time after which the key expires if this step creates it. It needs version 9 of the
 	// rules.
 	TTL time.Duration
+
+	// FromFloor first raises a lower value to the cluster's floor, which is 0 until a restore, or a seal that may lose
+	// writes, lifts it above the sums that were lost. It needs version 10 of the rules.
+	FromFloor bool
 }
 
 func (s Put) op() kvop.Op {
@@ -68,7 +72,7 @@ func (s Delete) op() kvop.Op { return kvop.Op{Verb: kvop.Delete, Key: []byte(s.K
 func (s Get) op() kvop.Op { return kvop.Op{Verb: kvop.Get, Key: []byte(s.Key)} }
 
 func (s Add) op() kvop.Op {
-	return kvop.Op{Verb: kvop.Add, Key: []byte(s.Key), Amount: s.Amount, Min: s.Min, TTL: s.TTL}
+	return kvop.Op{Verb: kvop.Add, Key: []byte(s.Key), Amount: s.Amount, Min: s.Min, TTL: s.TTL, FromFloor: s.FromFloor}
 }
 
 // A Result is the result of an atomic operation that has succeeded.
@@ -155,7 +159,7 @@ func (s *Store) Add(ctx context.Context, key string, amount int64) (int64, error
 	return s.AddWith(ctx, Add{Key: key, Amount: amount})
 }
 
-// AddWith is like [Store.Add], for an addition that may have a Min or a TTL. This admits five calls in a minute, and
+// AddWith is like [Store.Add], for an addition with further options. This admits five calls in a minute, and
 // returns a [*BelowMinError] for any more:
 //
 //	_, err := store.AddWith(ctx, pbftkv.Add{Key: "limit/ann", Amount: -1, Min: new(int64(-5)), TTL: time.Minute})

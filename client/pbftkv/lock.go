@@ -57,7 +57,8 @@ func hold(ctx context.Context, terms lockTerms, token string, fence int64, sent 
 	return l
 }
 
-// Fence returns the fencing number, which is higher than that of every earlier holder.
+// Fence returns the fencing number, which is higher than that of every earlier holder. After a restore, it no
+// longer fits into 32 bits.
 func (l *Lock) Fence() int64 { return l.fence }
 
 // Token returns the value that the lock's key has while this holder has it, which begins with the holder's client id.

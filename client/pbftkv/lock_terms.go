@@ -99,9 +99,8 @@ func locking(c Client) privateapi.Locking {
 // answers this read, and no other does.
 func (t *lockTerms) holder(ctx context.Context) ([]byte, error) {
 	r, err := t.store.Atomic(ctx, nil, Get{Key: t.key})
-	sent := kvop.Op{Verb: kvop.Atomic, Steps: []kvop.Op{Get{Key: t.key}.op()}}
 	switch refused, isRefused := errors.AsType[*ApplicationError](err); {
-	case isRefused && kvop.NeedsLaterRules(sent.Encode(), []byte(refused.Result)):
+	case needsLaterRules(err, Get{Key: t.key}):
 		return nil, invalid("a lock needs rules_version %d or later: see docs/upgrade.md", rules.KVAtomicSince)
 	case isRefused && !kvop.IsBatchFull([]byte(refused.Result)), errors.Is(err, pbftclient.ErrNotARead):
 		return nil, invalid("%s", needsKV)
@@ -117,11 +116,34 @@ func (t *lockTerms) holder(ctx context.Context) ([]byte, error) {
 
 // take creates the key, and returns the fencing number. It returns a *ConditionError if the key exists.
 func (t *lockTerms) take(ctx context.Context, token string) (fence int64, err error) {
-	r, err := t.store.Atomic(ctx, []Condition{Absent(t.key)}, t.put(token), Add{Key: t.counter, Amount: 1})
+	free := []Condition{Absent(t.key)}
+	count := Add{Key: t.counter, Amount: 1, FromFloor: true}
+	r, err := t.store.Atomic(ctx, free, t.put(token), count)
+
+	// Only the cluster's answer shows that it has no floor, and only for now, because its rules may be raised at any time.
+	if needsLaterRules(err, t.put(token), count) {
+		count.FromFloor = false
+		r, err = t.store.Atomic(ctx, free, t.put(token), count)
+	}
+
 	if err != nil {
 		return 0, nameSteps(err)
 	}
 	return r.Int(1)
+}
+
+// needsLaterRules reports whether err shows that the cluster's rules are too old for an operation with these steps.
+func needsLaterRules(err error, steps ...Step) bool {
+	refused, ok := errors.AsType[*ApplicationError](err)
+	if !ok {
+		return false
+	}
+
+	sent := kvop.Op{Verb: kvop.Atomic}
+	for _, step := range steps {
+		sent.Steps = append(sent.Steps, step.op())
+	}
+	return kvop.NeedsLaterRules(sent.Encode(), []byte(refused.Result))
 }
 
 // nameSteps makes a refusal say which key it is about. The caller has never seen the steps of a lock's operations.

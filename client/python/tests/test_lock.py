@@ -27,6 +27,7 @@ from pbft_client._places import Place
 
 PATIENCE = 120
 SAFE = 22.75  # This is how long a lock with the default settings is held without a renewal.
+NO_FLOOR = b'ERROR steps[1]: field "from_floor": no step has it; the fields are op, key, value'
 NOTHING: Any = {"client": "a", "number": 1}
 
 
@@ -39,6 +40,7 @@ class FakeCalls:
         self.holder: bytes | None = None
         self.ttl: float | None = None
         self.fence = 0
+        self.floor: int | None = 0  # None stands for rules that have no floor.
         self.reads = 0
         self.writes = 0
         self.lock_lines: dict[bytes, object] = {}
@@ -54,11 +56,17 @@ class FakeCalls:
             return SimpleNamespace(values=(self.holder,))
 
         self.writes += 1
+        from_floor = steps[-1].get("from_floor")
+        if from_floor and self.floor is None:
+            raise ApplicationError("refused", Answer(NO_FLOOR, 1, 0, (), ""))
+
         expected = conditions[0].get("value")
         if self.holder != (expected.encode() if isinstance(expected, str) else expected):
             raise ConditionError(Answer(b"", 1, 0, (), ""), 0)
         self.holder = steps[0]["value"].encode() if "value" in steps[0] else None
         self.ttl = steps[0].get("ttl_seconds")
+        if from_floor:
+            self.fence = max(self.fence, self.floor or 0)
         self.fence += len(steps) - 1
 
         answer, self.answer = self.answer, None
@@ -109,6 +117,12 @@ class LockTest(unittest.TestCase):
                 until(lambda: self.calls.writes == writes)
             self.assertTrue(lock.held())
         self.assertEqual((lock.fence, lock.lost.is_set(), lock.release(), self.calls.holder), (1, True, False, None))
+
+    def test_a_lock_counts_from_the_floor_as_soon_as_the_cluster_has_one(self) -> None:
+        for floor, fence in (None, 1), (None, 2), (1 << 41, (1 << 41) + 1):
+            self.calls.floor = floor
+            with take_lock(*self.arguments()) as lock:
+                self.assertEqual(lock.fence, fence)
 
     def test_a_holder_counts_from_when_its_write_was_sent(self) -> None:
         async def slowly() -> None:

@@ -33,7 +33,7 @@ class PhrasesTest(unittest.TestCase):
             "LIST_NEEDS_JSON": b"ERROR a key in this list contains a space",
             "REFUSED_STEP": rb"ERROR steps\[(\d+)]: (.*)",
             "LACKS_JSON": rb"ERROR (the command needs a key: put|unknown command: put|the key has )",
-            "LACKS_FIELD": rb'ERROR (\w+\[\d+]: )?(field "\w+": no operation|\w+ has no field ")',
+            "LACKS_FIELD": rb'ERROR (\w+\[\d+]: )?(field "\w+": no (operation|step)|\w+ has no field ")',
             "KEYS_FULL": "IDEMPOTENCY_KEYS_FULL",
         }
         self.assertEqual(found, expected)

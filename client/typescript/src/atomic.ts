@@ -13,6 +13,7 @@ import {
   type Read,
   type Submit,
 } from "./kv.js";
+import type { AddOptions } from "./options.js";
 import type { Answer, Receipt } from "./results.js";
 import { guardText } from "./text.js";
 
@@ -25,8 +26,8 @@ export type Condition =
 
 /**
  * A step of `Client.atomic`. A put with `ttlSeconds` expires after that time, and so does the key that such an add
- * creates. An add with `min` fails the operation if the sum would be lower. An integer beyond 2^53 must be a bigint or
- * a string.
+ * creates. An add with `min` fails the operation if the sum would be lower, and one with `fromFloor` first raises a lower
+ * value to the floor that the last restore has set. An integer beyond 2^53 must be a bigint or a string.
  */
 export type Step =
   | { op: "put"; key: string | Uint8Array; value: string | Uint8Array; ttlSeconds?: number }
@@ -37,6 +38,7 @@ export type Step =
       amount: number | bigint | string;
       min?: number | bigint | string;
       ttlSeconds?: number;
+      fromFloor?: boolean;
     };
 
 /** The result of an atomic operation that has succeeded. */
@@ -58,7 +60,7 @@ const FORMS = new Map([
   ["put", { required: ["op", "key", "value"], optional: ["ttlSeconds"] }],
   ["delete", { required: ["op", "key"], optional: [] }],
   ["get", { required: ["op", "key"], optional: [] }],
-  ["add", { required: ["op", "key", "amount"], optional: ["min", "ttlSeconds"] }],
+  ["add", { required: ["op", "key", "amount"], optional: ["min", "ttlSeconds", "fromFloor"] }],
 ]);
 
 function encodeInteger(name: string, value: unknown): string {
@@ -92,7 +94,9 @@ function encodeField(name: string, value: unknown): string {
     case "min":
       return `"${name}":${encodeInteger(name, value)}`;
     case "exists":
-      if (typeof value !== "boolean") throw new ConfigError(`exists must be true or false, got ${quoted(value)}`);
+    case "fromFloor":
+      if (typeof value !== "boolean") throw new ConfigError(`${name} must be true or false, got ${quoted(value)}`);
+      return `"${name === "exists" ? name : "from_floor"}":${value}`;
   }
   return `"${name}":${JSON.stringify(value)}`;
 }
@@ -100,7 +104,8 @@ function encodeField(name: string, value: unknown): string {
 /** Sorts the fields, as POST /request does. An idempotency key belongs to these bytes, so they must never change. */
 function encodeObject(item: object): string {
   const fields = item as Record<string, unknown>;
-  const names = Object.keys(fields).sort();
+  const names = Object.keys(fields).filter((name) => name !== "fromFloor" || fields[name] !== false);
+  names.sort();
   return `{${names.map((name) => encodeField(name, fields[name])).join(",")}}`;
 }
 
@@ -177,10 +182,10 @@ export async function addTo(
   submit: Submit,
   key: string | Uint8Array,
   amount: number | bigint | string,
-  { min, ttlSeconds }: { min?: number | bigint | string | undefined; ttlSeconds?: number | undefined },
+  { min, ttlSeconds, fromFloor = false }: AddOptions,
 ): Promise<bigint> {
   const optional = { ...(min !== undefined && { min }), ...(ttlSeconds !== undefined && { ttlSeconds }) };
-  const op = toBytes(encodeStep({ op: "add", key, amount, ...optional }));
+  const op = toBytes(encodeStep({ op: "add", key, amount, fromFloor, ...optional }));
   const name = decodeKeys(checkedKey(key));
 
   const receipt = await submit(op);

@@ -15,7 +15,7 @@ import {
   UnavailableError,
   UnknownOutcomeError,
 } from "./errors.js";
-import { checkedKey } from "./kv.js";
+import { checkedKey, hasOldRules } from "./kv.js";
 import { Line, SILENCE } from "./line.js";
 import type { AtomicOptions, LockOptions } from "./options.js";
 import { REFUSED_STEP } from "./phrases.js";
@@ -148,9 +148,17 @@ class Terms {
 
   /** Creates the key and returns the fencing number unless that is no longer kept, or throws a ConditionError. */
   async take(token: string, signal: AbortSignal, timeout: number): Promise<bigint | undefined> {
-    const steps: Step[] = [this.#put(token), { op: "add", key: this.#counter, amount: 1 }];
+    const count = { op: "add", key: this.#counter, amount: 1 } as const;
     const conditions = [{ key: this.key, exists: false }];
-    const { values } = await this.#write(steps, { conditions, signal, timeout });
+    const waited = stopwatch();
+    const create = (fromFloor: boolean, timeout: number) =>
+      this.#write([this.#put(token), { ...count, fromFloor }], { conditions, signal, timeout });
+
+    const { values } = await create(true, timeout).catch((error: unknown) => {
+      // Only this answer shows that there is no floor, and only for now, since the rules may be raised at any time.
+      if (!(error instanceof ApplicationError && hasOldRules(error.outcome))) throw error;
+      return create(false, Math.max(Math.ceil(timeout - waited()), 1));
+    });
     return values?.[1] ? BigInt(values[1]) : undefined;
   }
 

@@ -22,7 +22,7 @@ export const REFUSED_STEP = /^ERROR steps\[(\d+)]: (.*)/s;
 /** Rules that precede the JSON form take it for a malformed text command. */
 export const LACKS_JSON = /^ERROR (the command needs a key: put|unknown command: put|the key has )/;
 /** All later rules refuse a field in one of these two ways until a version introduces it. */
-export const LACKS_FIELD = /^ERROR (\w+\[\d+]: )?(field "\w+": no operation|\w+ has no field ")/;
+export const LACKS_FIELD = /^ERROR (\w+\[\d+]: )?(field "\w+": no (operation|step)|\w+ has no field ")/;
 
 /** This is the reason in the details of a refusal. A relay passes on only the message, which therefore has it too. */
 export const KEYS_FULL = "IDEMPOTENCY_KEYS_FULL";

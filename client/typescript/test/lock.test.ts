@@ -20,6 +20,7 @@ import { FakeCluster } from "./support/fakes.js";
 
 /** This is how long a lock with the default settings is held without a renewal. */
 const SAFE = 22_750;
+const NO_FLOOR = 'ERROR steps[1]: field "from_floor": no step has it; the fields are op, key, value';
 
 /** Holds one lock, which never expires, and runs on clocks that the test moves. */
 class FakeStore implements Store {
@@ -29,6 +30,8 @@ class FakeStore implements Store {
   holder: string | undefined;
   ttlSeconds: number | undefined;
   fence = 0;
+  /** Undefined stands for rules that have no floor. */
+  floor: number | undefined = 0;
   lines: Store["lines"] = new Map();
   reads = 0;
   writes = 0;
@@ -50,9 +53,13 @@ class FakeStore implements Store {
     }
 
     this.writes++;
+    const fromFloor = add?.op === "add" && add.fromFloor;
+    if (fromFloor && this.floor === undefined) throw new ApplicationError("refused", { text: NO_FLOOR } as never);
+
     if (this.holder !== ("value" in condition ? condition.value : undefined)) throw new ConditionError({} as never, 0);
     this.holder = step?.op === "put" ? (step.value as string) : undefined;
     this.ttlSeconds = step?.op === "put" ? step.ttlSeconds : undefined;
+    if (fromFloor) this.fence = Math.max(this.fence, this.floor ?? 0);
     if (add) this.fence++;
     await this.answer();
     return { values: [undefined, String(this.fence)] } as AtomicResult;
@@ -104,6 +111,18 @@ class FakeStore implements Store {
     };
   }
 }
+
+await test("a lock counts from the floor as soon as the cluster has one", async (t) => {
+  const store = new FakeStore(t);
+  const fences = [];
+  for (const floor of [undefined, undefined, 2 ** 41]) {
+    store.floor = floor;
+    const lock = await takeLock(store, "k", {});
+    fences.push(lock.fence);
+    await lock.release();
+  }
+  assert.deepEqual(fences, [1n, 2n, 2n ** 41n + 1n]);
+});
 
 await test("a lock renews itself, and its waiters write nothing", async (t) => {
   const store = new FakeStore(t);

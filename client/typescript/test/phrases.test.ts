@@ -29,7 +29,7 @@ await test("the phrases are those that released replicas send", () => {
     LIST_NEEDS_JSON: "ERROR a key in this list contains a space",
     REFUSED_STEP: /^ERROR steps\[(\d+)]: (.*)/s,
     LACKS_JSON: /^ERROR (the command needs a key: put|unknown command: put|the key has )/,
-    LACKS_FIELD: /^ERROR (\w+\[\d+]: )?(field "\w+": no operation|\w+ has no field ")/,
+    LACKS_FIELD: /^ERROR (\w+\[\d+]: )?(field "\w+": no (operation|step)|\w+ has no field ")/,
     KEYS_FULL: "IDEMPOTENCY_KEYS_FULL",
     UNTRUSTED: /(^|_)CERT(_|$)|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^INVALID_(CA|PURPOSE)$/,
   };

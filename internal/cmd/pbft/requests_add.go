@@ -42,6 +42,8 @@ negative. Retries and the other exit codes are as for submit.`,
 	}
 	cmd.Flags().StringVar(&least, "min", "", "the lowest `SUM` that the key may be left with")
 	cmd.Flags().DurationVar(&add.TTL, "ttl", 0, "if this creates the key, delete it after this `DURATION`")
+	cmd.Flags().BoolVar(&add.FromFloor, "from-floor", false,
+		"first raise a lower value to the floor that the last restore has set, so that no sum repeats")
 	o.define(cmd.Flags())
 	o.json = cli.JSONFlag(cmd)
 	return cmd

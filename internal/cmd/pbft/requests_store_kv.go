@@ -68,6 +68,8 @@ func (s kvStore) checkRules(ctx context.Context, op []byte) error {
 // for that needs it.
 func requirement(op []byte) (what string, version uint64) {
 	switch o, _ := kvop.Parse(op); { // Package pbftkv sends nothing that it cannot parse.
+	case o.FromFloor:
+		return "add with --from-floor", rules.KVFloorSince
 	case o.Verb == kvop.Add && o.TTL > 0:
 		return "add with --ttl", rules.KVExpiringCountersSince
 	case o.Verb == kvop.Add:

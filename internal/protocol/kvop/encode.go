@@ -53,6 +53,9 @@ func (o *Op) appendSorted(b []byte) []byte {
 		b = appendList(b, "steps", o.Steps, (*Op).appendSorted)
 	case Add:
 		b = fmt.Appendf(b, `,"amount":%d`, o.Amount)
+		if o.FromFloor {
+			b = append(b, `,"from_floor":true`...)
+		}
 		b = appendField(b, "key", o.Key)
 		if o.Min != nil {
 			b = fmt.Appendf(b, `,"min":%d`, *o.Min)

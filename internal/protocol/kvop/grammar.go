@@ -41,6 +41,7 @@ var grammars = []edition{
 		grammar: &version9, since: rules.KVExpiringCountersSince,
 		adds: "add with ttl_seconds, and null in place of leaving out an optional field",
 	},
+	{grammar: &version10, since: rules.KVFloorSince, adds: "add with from_floor"},
 }
 
 type edition struct {
@@ -126,6 +127,37 @@ var steps9 = grammar{
 	},
 	fields:    steps8.fields,
 	verbs:     steps8.verbs,
+	noun:      "step",
+	namesNull: true,
+}
+
+var version10 = grammar{
+	forms: map[Verb]form{
+		Put:    version9.forms[Put],
+		Get:    version9.forms[Get],
+		Delete: version9.forms[Delete],
+		CAS:    version9.forms[CAS],
+		List:   version9.forms[List],
+		Add:    steps10.forms[Add],
+		Atomic: version9.forms[Atomic],
+	},
+	fields:    slices.Concat(version9.fields, []string{"from_floor"}),
+	verbs:     version9.verbs,
+	noun:      "operation",
+	steps:     &steps10,
+	namesNull: true,
+	nullable:  version9.nullable,
+}
+
+var steps10 = grammar{
+	forms: map[Verb]form{
+		Put:    steps9.forms[Put],
+		Get:    steps9.forms[Get],
+		Delete: steps9.forms[Delete],
+		Add:    {fields: []string{"key", "amount", "min", "ttl_seconds", "from_floor"}, required: 2},
+	},
+	fields:    slices.Concat(steps9.fields, []string{"from_floor"}),
+	verbs:     steps9.verbs,
 	noun:      "step",
 	namesNull: true,
 }

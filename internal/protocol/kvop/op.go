@@ -54,8 +54,9 @@ type Op struct {
 	Limit  int    // Limit is the most keys that List returns, or 0 for MaxListed.
 	Values bool   // Values makes List return the values too.
 
-	Amount int64  // Amount is what Add adds.
-	Min    *int64 // Min, if it is set, is the lowest value that Add may leave.
+	Amount    int64  // Amount is what Add adds.
+	Min       *int64 // Min, if it is set, is the lowest value that Add may leave.
+	FromFloor bool   // FromFloor makes Add count from the floor of the last rollback if the value is lower.
 
 	Conditions []Condition // Conditions must all hold before the steps of an Atomic run.
 	Steps      []Op

@@ -97,6 +97,8 @@ func (g *grammar) parseField(s *scanner, o *Op, name string) (err error) {
 	case "min":
 		o.Min = new(int64)
 		*o.Min, err = s.integer()
+	case "from_floor":
+		o.FromFloor, err = s.boolean()
 	case "conditions":
 		o.Conditions, err = parseList(s, name, MaxConditions, g.parseCondition)
 		return err

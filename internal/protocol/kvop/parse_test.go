@@ -139,6 +139,45 @@ var vectors9 = [][3]string{
 	},
 }
 
+// vectors10 lists operations with their outcomes under version 10 of the rules, and their errors under version 9.
+var vectors10 = [][3]string{
+	{
+		`{"op":"add","key":"k","from_floor":true,"amount":1}`, `{"amount":1,"from_floor":true,"key":"k","op":"add"}`,
+		noFloor,
+	},
+	{`{"op":"add","key":"k","from_floor":false,"amount":1}`, `{"amount":1,"key":"k","op":"add"}`, noFloor},
+	{
+		`{"op":"atomic","steps":[{"op":"add","key":"k","amount":1,"from_floor":true}]}`,
+		`{"op":"atomic","steps":[{"amount":1,"from_floor":true,"key":"k","op":"add"}]}`,
+		`steps[0]: field "from_floor": no step has it; the fields are op, key, value, ttl_seconds, amount and min`,
+	},
+	{`{"from_floor":null}`, `field "from_floor": ` + notNull, noFloor},
+	{`{"from_floor":1}`, `field "from_floor": expected true or false at offset 14 of the JSON`, noFloor},
+	{`{"op":"get","key":"k","from_floor":true}`, `get has no field "from_floor"; it takes key`, noFloor},
+}
+
+const noFloor = `field "from_floor": no operation has it; the fields are op, key, value, old, new, prefix, after, ` +
+	`limit, values, ttl_seconds, amount, min, conditions and steps`
+
+func TestTheOperationsOfVersion10AndTheirErrorsAreFrozen(t *testing.T) {
+	for _, v := range vectors10 {
+		if got := [3]string{v[0], outcome(10, v[0]), outcome(9, v[0])}; got != v {
+			t.Errorf("\n got %s\nwant %s", got, v)
+		}
+
+		remedy := Remedy([]byte(v[0]), []byte("ERROR "+v[2]))
+		if strings.HasPrefix(v[1], "{") && !strings.Contains(remedy, "rules_version 10") {
+			t.Errorf("under version 9, %s has the remedy %q", v[0], remedy)
+		}
+	}
+
+	for _, v := range vectors9 {
+		if got := outcome(10, v[0]); got != v[1] {
+			t.Errorf("%s\n got %s\nwant %s", v[0], got, v[1])
+		}
+	}
+}
+
 // outcome returns the canonical encoding of an operation under a version of the rules, or its error.
 func outcome(version uint64, op string) string {
 	o, err := ParseUnder(version, []byte(op))
@@ -267,7 +306,7 @@ func FuzzParseLatest(f *testing.F) {
 	for _, v := range append(vectors8, vectors...) {
 		f.Add([]byte(v[0]))
 	}
-	for _, v := range vectors9 {
+	for _, v := range append(vectors9, vectors10...) {
 		f.Add([]byte(v[0]))
 	}
 

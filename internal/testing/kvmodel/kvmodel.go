@@ -26,6 +26,7 @@ const Refused = "ERROR"
 type Model struct {
 	Room     int
 	Rules    uint64 // Rules is the version of the rules, which is at least 8.
+	Floor    int64  // Floor is the floor that the last rollback has set.
 	Values   map[string]string
 	expiries map[string]int64
 }
@@ -37,7 +38,10 @@ func New(room int) *Model {
 
 // Clone returns a copy of m.
 func (m *Model) Clone() *Model {
-	return &Model{Room: m.Room, Rules: m.Rules, Values: maps.Clone(m.Values), expiries: maps.Clone(m.expiries)}
+	c := *m
+	c.Values = maps.Clone(m.Values)
+	c.expiries = maps.Clone(m.expiries)
+	return &c
 }
 
 // Expire deletes a key if it is due at the given time.
@@ -207,6 +211,9 @@ func (m *Model) step(op *kvop.Op, timeUS int64) (value, failure string) {
 
 func (m *Model) add(op *kvop.Op, old string) (value, failure string) {
 	sum, isInteger := new(big.Int).SetString(old, 10)
+	if isInteger && op.FromFloor && sum.Cmp(big.NewInt(m.Floor)) < 0 {
+		sum.SetInt64(m.Floor)
+	}
 	if !isInteger || !sum.Add(sum, big.NewInt(op.Amount)).IsInt64() {
 		return "", Refused
 	}

@@ -53,6 +53,8 @@ func fill(r *rand.Rand, op *kvop.Op, field string) {
 		op.Amount = r.Int64N(21) - 10
 	case "min":
 		op.Min = new(int64)
+	case "from_floor":
+		op.FromFloor = true
 	case "prefix":
 		op.Key = randomKey(r)[:len(Prefix)+r.IntN(2)]
 	case "after":

@@ -302,12 +302,29 @@ func derive(t *testing.T, copied map[string]string, expired []string, b *statema
 	}
 }
 
+func TestAnAddCountsFromTheFloorOnlyIfItAsksTo(t *testing.T) {
+	const fromFloor = `{"op":"add","key":"n","amount":1,"from_floor":true}`
+	st := stateUnder(rules.KVFloorSince)
+	play(t, st, [][2]string{{fromFloor, `{"status":"OK","value":"1"}`}})
+
+	st.floor = 1 << 40
+	play(t, st, [][2]string{
+		{`{"op":"add","key":"n","amount":1,"from_floor":false}`, `{"status":"OK","value":"2"}`},
+		{fromFloor, `{"status":"OK","value":"1099511627777"}`},
+		{atomic("", fromFloor), `{"status":"OK","values":["1099511627778"]}`},
+		{"delete n", "OK"},
+		{fromFloor, `{"status":"OK","value":"1099511627777"}`},
+		{"put n text", "OK"},
+		{fromFloor, `ERROR add needs a value that is a decimal integer of at most 64 bits, but it begins with "text"`},
+	})
+}
+
 // Timers are often late here, as they are in a cluster whose primary holds them back.
 func TestRandomOperationsMatchTheModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(longtest.Pick(20, 2000)) {
 		random := rand.New(rand.NewPCG(seed, 119))
-		version := max(rules.Latest-seed/2%2, rules.KVAtomicSince)
+		version := rules.KVAtomicSince + seed/2%(rules.Latest-rules.KVAtomicSince+1)
 		st := recordingState{ruledState: stateUnder(version), expired: new([]string)}
 		room := 130
 		if version >= rules.KVChargedExpirySince {
@@ -324,6 +341,8 @@ func TestRandomOperationsMatchTheModel(t *testing.T) {
 			kvop.AllowExpiry(sm, func(statemachine.View, int) int { return 0 })
 		}
 		model.Rules = version
+		st.floor = int64(seed % 5 * 10)
+		model.Floor = st.floor
 		models := []*kvmodel.Model{model.Clone()}
 		for n := uint64(1); n <= 100; n++ {
 			timeUS := int64(n) * 500_000

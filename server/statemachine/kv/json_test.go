@@ -17,7 +17,10 @@ import (
 type ruledState struct {
 	*merkle.Store
 	version uint64
+	floor   int64
 }
+
+func (s ruledState) Floor() int64 { return s.floor }
 
 func (s ruledState) RulesVersion() uint64 { return s.version }
 

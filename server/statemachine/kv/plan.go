@@ -138,6 +138,11 @@ func (p *plan) add(step *kvop.Op, st statemachine.View) {
 		value = []byte("0")
 	}
 
+	// A value that is no integer stays an error, and is not overwritten.
+	if n, ok := kvop.ParseInteger(value); ok && step.FromFloor {
+		value = strconv.AppendInt(nil, max(n, statemachine.FloorOf(st)), 10)
+	}
+
 	sum, err := kvop.Sum(value, step.Amount)
 	if err != nil {
 		p.err = err

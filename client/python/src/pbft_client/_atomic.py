@@ -35,6 +35,8 @@ class Step(TypedDict):
     amount: NotRequired[int]
     min: NotRequired[int]
     """For an add, the lowest sum at which the operation may succeed."""
+    from_floor: NotRequired[bool]
+    """For an add, whether to raise a lower value to the floor that the last restore has set first."""
 
 
 @dataclass(frozen=True)
@@ -55,7 +57,7 @@ _FORMS = {
     "put": ({"op", "key", "value"}, {"ttl_seconds"}),
     "delete": ({"op", "key"}, set[str]()),
     "get": ({"op", "key"}, set[str]()),
-    "add": ({"op", "key", "amount"}, {"min", "ttl_seconds"}),
+    "add": ({"op", "key", "amount"}, {"min", "ttl_seconds", "from_floor"}),
 }
 
 
@@ -77,15 +79,16 @@ def _encode_field(name: str, value: Any) -> str:
         case "amount" | "min":
             if not isinstance(value, int) or isinstance(value, bool) or int(value) not in _INT64:
                 raise ConfigError(f"{name} must be an int of at most 64 bits, got {value!r}")
-        case "exists":
+        case "exists" | "from_floor":
             if not isinstance(value, bool):
-                raise ConfigError(f"exists must be True or False, got {value!r}")
+                raise ConfigError(f"{name} must be True or False, got {value!r}")
     return encode_json(value)
 
 
 def _encode_object(fields: Mapping[str, object]) -> str:
     """Sort the fields, as POST /request does. An idempotency key belongs to these bytes, so they must never change."""
-    return "{" + ",".join(f'"{name}":{_encode_field(name, fields[name])}' for name in sorted(fields)) + "}"
+    names = [name for name in sorted(fields) if name != "from_floor" or fields[name] is not False]
+    return "{" + ",".join(f'"{name}":{_encode_field(name, fields[name])}' for name in names) + "}"
 
 
 def _check_fields(kind: str, item: Mapping[str, object]) -> None:
@@ -137,9 +140,9 @@ def expiring_put(key: bytes, value: bytes, ttl_seconds: float) -> bytes:
     return _encode_object({"op": "put", "key": key, "value": value, "ttl_seconds": ttl_seconds}).encode()
 
 
-def add_command(key: str | bytes, amount: int, least: int | None, ttl_seconds: float | None) -> bytes:
+def add_command(key: str | bytes, amount: int, least: int | None, ttl_seconds: float | None, from_floor: bool) -> bytes:
     optional = {name: value for name, value in [("min", least), ("ttl_seconds", ttl_seconds)] if value is not None}
-    return _encode_object({"op": "add", "key": key, "amount": amount, **optional}).encode()
+    return _encode_object({"op": "add", "key": key, "amount": amount, "from_floor": from_floor, **optional}).encode()
 
 
 def add_result(receipt: Receipt) -> int:

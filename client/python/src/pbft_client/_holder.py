@@ -24,7 +24,7 @@ from ._errors import (
     UnavailableError,
     UnknownOutcomeError,
 )
-from ._kv import decode_key, encode_key
+from ._kv import decode_key, encode_key, has_old_rules
 from ._line import SILENCE, Line
 from ._phrases import REFUSED_STEP
 from ._places import Place
@@ -201,14 +201,12 @@ class Holder:
         """Make one attempt with a fresh token."""
         earlier = self._claim
         token = self._claim = self._prefix + secrets.token_hex(16)
-        steps: list[Step] = [self._put(token), {"op": "add", "key": self._counter, "amount": 1}]
-        free: Condition = {"key": self._key, "exists": False}
 
         # A slower write would leave the holder too little time for its first renewal.
         limit = self._safe / 2
         sent = Stopwatch()
         try:
-            result = await self._write(steps, free, min(deadline, time.monotonic() + limit))
+            result = await self._create(token, min(deadline, time.monotonic() + limit))
         except PbftError as error:
             if not isinstance(error, UnknownOutcomeError):
                 self._claim = earlier
@@ -221,6 +219,18 @@ class Holder:
         self.token = token
         self.fence = int(result.values[1] or b"")
         self._sent = sent
+
+    async def _create(self, token: str, deadline: float) -> AtomicResult:
+        """Create the key, and count the fencing number from the floor if the cluster has one."""
+        count: Step = {"op": "add", "key": self._counter, "amount": 1}
+        free: Condition = {"key": self._key, "exists": False}
+        try:
+            return await self._write([self._put(token), {**count, "from_floor": True}], free, deadline)
+        except ApplicationError as error:
+            # Only this answer shows that there is no floor, and only for now, since the rules may be raised any time.
+            if not has_old_rules(error.outcome):
+                raise
+        return await self._write([self._put(token), count], free, deadline)
 
     def _put(self, token: str) -> Step:
         return {"op": "put", "key": self._key, "value": token, "ttl_seconds": self._ttl}

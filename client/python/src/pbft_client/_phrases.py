@@ -23,7 +23,7 @@ REFUSED_STEP = re.compile(rb"ERROR steps\[(\d+)]: (.*)", re.DOTALL)
 # Rules that precede the JSON form take it for a malformed text command.
 LACKS_JSON = re.compile(rb"ERROR (the command needs a key: put|unknown command: put|the key has )")
 # All later rules refuse a field in one of these two ways until a version introduces it.
-LACKS_FIELD = re.compile(rb'ERROR (\w+\[\d+]: )?(field "\w+": no operation|\w+ has no field ")')
+LACKS_FIELD = re.compile(rb'ERROR (\w+\[\d+]: )?(field "\w+": no (operation|step)|\w+ has no field ")')
 
 # This is the reason in the details of a refusal. A relay passes on only the message, which therefore has it too.
 KEYS_FULL = "IDEMPOTENCY_KEYS_FULL"
