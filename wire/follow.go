@@ -18,6 +18,11 @@ import (
 // of almost 64 MiB, which is the highest max_batch_bytes, and a result of 4 MiB.
 const MaxPageMessage = 70 << 20
 
+// StreamBytes is the amount of data after which a replica ends a client's stream of pages, so that the client has to
+// ask for more. gRPC would otherwise buffer a whole flow-control window from each replica for a follower that is slow.
+// A proxy knows a client's stream by this limit, so it must not change.
+const StreamBytes = 2 << 20
+
 // FollowRequest returns the request for a feed from the given position. If limit is not 0, the stream ends after
 // about that many bytes.
 func FollowRequest(kind feed.Kind, from feed.Position, limit uint32) *pbftv1.FollowRequest {
@@ -33,9 +38,26 @@ func PositionOf(m *pbftv1.FeedPosition) feed.Position {
 	return feed.Position{Batch: m.GetBatch(), Index: m.GetIndex()}
 }
 
+// CursorOf returns the position that a message holds, with any stamp.
+func CursorOf(m *pbftv1.FeedPosition) (feed.Cursor, error) {
+	c := feed.Cursor{Position: PositionOf(m)}
+	switch stamp := m.GetStamp(); len(stamp) {
+	case 0:
+	case feed.StampSize:
+		c.Stamp = feed.ReadStamp(new(crypto.NewReader(stamp)))
+	default:
+		return c, fmt.Errorf("its stamp must have %d bytes, as in the field next, got %d", feed.StampSize, len(stamp))
+	}
+	return c, nil
+}
+
 // FollowResponse returns the message for a page. The message aliases the page.
 func FollowResponse(p *feed.Page) *pbftv1.FollowResponse {
 	out := &pbftv1.FollowResponse{Next: positionMessage(p.Next), Gap: p.Gap, Resume: p.Resume().String()}
+	if p.Stamp != (feed.Stamp{}) {
+		out.Next.Stamp = p.Stamp.Append(nil)
+	}
+
 	for i := range p.Entries {
 		e := &p.Entries[i]
 		m := &pbftv1.FeedEntry{
@@ -107,8 +129,8 @@ func ParsePage(message []byte, from feed.Position) (feed.Page, error) {
 // (docs/feeds.md). The lines are printable ASCII, so they are safe to show on a terminal.
 func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 	if p.Gap {
-		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%v","resume":"%v"}`+"\n",
-			p.From.Batch, p.Next.Batch-1, p.Next, p.Resume())
+		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%[3]v","resume":"%[3]v"}`+"\n",
+			p.From.Batch, p.Next.Batch-1, p.Resume())
 	}
 
 	for i := range p.Entries {
@@ -121,7 +143,7 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 const feedTimeLayout = "2006-01-02T15:04:05.000000Z"
 
 func appendFeedLine(b []byte, kind feed.Kind, e *feed.Entry) []byte {
-	b = fmt.Appendf(b, `{"position":"%v","next":"%v","resume":"%v","time":"`, e.Position, e.Next(), e.Resume())
+	b = fmt.Appendf(b, `{"position":"%v","next":"%[2]s","resume":"%[2]s","time":"`, e.Position, e.Resume().String())
 	b = time.UnixMicro(e.TimeUS).UTC().AppendFormat(b, feedTimeLayout)
 	b = append(b, '"')
 

@@ -12,12 +12,13 @@ import (
 )
 
 // ErrOtherHistory ends a feed whose follower has seen batches that the cluster no longer has, because it has been
-// restored from a backup, or because a seal has lost them or may have changed their results.
+// restored from a backup, or because a seal has lost them or may have changed their results. It also refuses a
+// plain position that such a recovery may have used again.
 var ErrOtherHistory = feed.ErrOtherHistory
 
 // A Position is a place in the log or among the application's events. It means the same at every replica. The
-// zero value is the beginning. A restore or a seal may use positions again, so a follower should store the Resume of
-// its last entry or event instead.
+// zero value is the beginning. A restore or a seal may use positions again, and from then on a feed refuses to begin at
+// any of those. A follower should therefore store the Resume of its last entry or event instead.
 type Position struct {
 	Batch uint64 // Batch is the sequence number of a batch.
 	Index uint32 // Index counts the batch's operations, or its events, from 0.
@@ -33,7 +34,7 @@ func ParsePosition(text string) (Position, error) {
 // String returns the position in the form "12.3".
 func (p Position) String() string { return feed.Position(p).String() }
 
-// Next returns the position from which to resume after the entry or event at p.
+// Next returns the position that follows the entry or event at p.
 func (p Position) Next() Position { return Position(feed.Position(p).Next()) }
 
 // Compare returns -1, 0 or 1, depending on whether p is before, at or after o.
@@ -99,7 +100,8 @@ func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, 
 
 // ResumeLog is like [Client.FollowLog], but begins after the entry whose Resume is given. It fails with
 // [ErrOtherHistory] if a restore or a seal has dropped or changed that entry, or an earlier one. It also accepts "" for
-// the beginning, "now" for the entries that are still to come, and a plain position such as "12.3".
+// the beginning, "now" for the entries that are still to come, and a plain position such as "12.3", unless a restore
+// or a seal may have used that position again.
 func (c *Client) ResumeLog(ctx context.Context, resume string) iter.Seq2[Entry, error] {
 	return followFeed(ctx, c, feed.Selection{Kind: feed.Log}, resume, func(e *feed.Entry) Entry {
 		return Entry{
@@ -146,7 +148,7 @@ func (c *Client) cursorFor(ctx context.Context, resume string) (feed.Cursor, err
 	if err != nil {
 		return cursor, invalid("%v", err)
 	}
-	return cursor, nil
+	return cursor.Checked(), nil
 }
 
 // followFeed yields the entries of a feed, converted to T.

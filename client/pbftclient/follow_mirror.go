@@ -98,7 +98,12 @@ func (s feedSource) Locate(ctx context.Context, c feed.Cursor) (feed.Standing, e
 	if err != nil {
 		return 0, err
 	}
-	return signedanswer.DecodeStanding(answer.GetResult())
+
+	standing, err := signedanswer.DecodeStanding(answer.GetResult())
+	if standing == feed.Foreign && c.IsDated() {
+		err = signedanswer.DecodeReused(answer.GetResult(), c.Position)
+	}
+	return standing, err
 }
 
 // newQuestion returns a question of a client that has confirmed the members itself, and so needs no proofs of them.

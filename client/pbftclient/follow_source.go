@@ -17,10 +17,6 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// streamBytes is the amount of data after which a replica ends a stream of pages, so that the client has to ask for
-// more. gRPC would otherwise buffer a whole flow-control window from each replica for a follower that is slow.
-const streamBytes = 2 << 20
-
 // pageSlack is what a page may hold besides one operation of the maximum size: its other entries, and a large result.
 const pageSlack = 6 << 20
 
@@ -61,7 +57,7 @@ func (s feedSource) Stream(
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	in := wire.FollowRequest(wanted.Kind, from, streamBytes)
+	in := wire.FollowRequest(wanted.Kind, from, wire.StreamBytes)
 	in.Prefix = []byte(wanted.Prefix)
 	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, in, grpc.MaxCallRecvMsgSize(s.pageLimit()))
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -284,14 +285,17 @@ func (s *Session) resultInHistory(ctx context.Context, wanted *request.Result) (
 		return receipt.GetResult(), err == nil && receipt.GetTombstone() == nil, unlessFinal(err)
 	}
 
-	for entry, err := range s.c.FollowLog(ctx, Position{Batch: wanted.N}) {
-		switch {
-		case err != nil:
+	for page, err := range s.c.feeds.Pages(ctx, feed.Log, feed.Position{Batch: wanted.N}) {
+		if err != nil || page.Gap {
 			return nil, false, unlessFinal(err)
-		case entry.Position.Batch > wanted.N:
+		}
+		for _, e := range page.Entries {
+			if e.Batch == wanted.N && e.Client == s.id && e.Number == wanted.Number {
+				return e.Value, !e.NoResult && e.Size == 0, nil
+			}
+		}
+		if page.Next.Batch > wanted.N {
 			return nil, false, nil
-		case entry.Client == s.id && entry.Number == wanted.Number:
-			return entry.Result, !entry.NoResult && entry.Omitted == nil, nil
 		}
 	}
 	return nil, false, ctx.Err()
@@ -299,7 +303,7 @@ func (s *Session) resultInHistory(ctx context.Context, wanted *request.Result) (
 
 // unlessFinal returns nil if a search of the history has failed for good, and otherwise err.
 func unlessFinal(err error) error {
-	if errors.Is(err, ErrExpired) || errors.As(err, new(*GapError)) || errors.As(err, new(*RefusedError)) {
+	if errors.Is(err, ErrExpired) || errors.As(err, new(*RefusedError)) {
 		return nil
 	}
 	return err

@@ -46,5 +46,10 @@ func Locate(e *Engine, c feed.Cursor) feed.Standing {
 	if era == c.Stamp.Era {
 		return feed.Within
 	}
+
+	// Only this cluster has executed the batches after the last rollback.
+	if last := LastRollback(e); last.Happened() && n > last.Batch && !era.SameCluster(c.Stamp.Era) {
+		return feed.Foreign
+	}
 	return feed.Trimmed
 }

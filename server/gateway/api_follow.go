@@ -54,7 +54,7 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 		return invalid("feed", "must be FEED_LOG, FEED_EVENTS, FEED_HEADS or FEED_CHANGES, got %d", kind)
 	}
 
-	q := feedQuery{kind: kind, prefix: string(in.GetPrefix()), from: feed.Cursor{Position: wire.PositionOf(in.GetFrom())}}
+	q := feedQuery{kind: kind, prefix: string(in.GetPrefix())}
 	if q.prefix != "" && filters[kind] == "" {
 		return invalid("prefix", "applies only to FEED_EVENTS and FEED_CHANGES")
 	}
@@ -63,6 +63,15 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	if q.heartbeat, err = heartbeatOf(in.GetHeartbeatSeconds()); err != nil {
 		return err
 	}
+	if q.from, err = wire.CursorOf(in.GetFrom()); err != nil {
+		return invalid("from", "%v", err)
+	}
+
+	// The streams of clients begin at plain positions, and must never be refused. They are what replicas mostly serve,
+	// whereas at a proxy they are the exception, which their limit identifies.
+	isClient := in.GetLimitBytes() == wire.StreamBytes
+	_, atReplica := f.s.role.(replicaRole)
+	q.unchecked = in.GetResume() == "" && (atReplica || isClient)
 	if in.GetResume() != "" {
 		if err := q.parseStart(in.GetResume()); err != nil {
 			return invalid("resume", "%v", err)
@@ -76,7 +85,14 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	sent := 0
 	limit := int(in.GetLimitBytes())
 	flow := f.feedOutflow(q, func(p *feed.Page) error {
-		if err := out.Send(wire.FollowResponse(p)); err != nil {
+		response := wire.FollowResponse(p)
+		if !isClient { // A client derives these from the page.
+			for i, entry := range response.GetEntries() {
+				entry.Resume = p.Entries[i].Resume().String()
+			}
+		}
+
+		if err := out.Send(response); err != nil {
 			return err
 		}
 		if isHeartbeat(p) {

@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 )
@@ -27,6 +28,7 @@ type feedQuery struct {
 	prefix    string
 	from      feed.Cursor
 	fromNow   bool
+	unchecked bool // unchecked is set if a plain position comes from a client, which checks its followers itself.
 	heartbeat time.Duration
 }
 
@@ -54,6 +56,10 @@ func (f *followService) feedOutflow(q feedQuery, send func(*feed.Page) error) ou
 
 	produce := func(ctx context.Context, pass passer) error {
 		from := q.from
+		if !q.unchecked && q.kind != feed.Heads { // Heads have no entries that could be skipped.
+			from = from.Checked()
+		}
+
 		if q.fromNow {
 			var err error
 			if from, _, err = mirror.Now(ctx, clusterSource{f.s}); err != nil {
@@ -89,12 +95,53 @@ func (f *followService) feedOutflow(q feedQuery, send func(*feed.Page) error) ou
 	return outflow{right: f.s.rightToFollow(q.kind), produce: produce, heartbeat: q.heartbeat, beat: beat}
 }
 
-// follow passes the selected part of a feed to send, or all of it if the backend cannot filter.
-func (s *Server) follow(ctx context.Context, part feed.Selection, at feed.Position, send func(*feed.Page) error) error {
-	if replica, ok := s.backend.(backend.Selector); ok {
-		return replica.Select(ctx, part, at, send)
+// follow passes the selected part of a feed to send, or all of it if the backend cannot filter. It refuses a dated
+// cursor whose position may have been used again.
+func (s *Server) follow(ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
+	replica, ok := s.backend.(backend.Selector)
+	if !ok {
+		return s.backend.Follow(ctx, part.Kind, from.Position, send)
 	}
-	return s.backend.Follow(ctx, part.Kind, at, send)
+
+	// A replica that has yet to fetch the state knows of no rollback, so the first page is the time to look again.
+	unsure := from.IsDated()
+	if unsure {
+		if _, err := s.lastRollback(ctx, from); err != nil {
+			return err
+		}
+	}
+
+	return replica.Select(ctx, part, from.Position, func(p *feed.Page) error {
+		if !unsure && !p.Gap {
+			return send(p)
+		}
+
+		last, err := s.lastRollback(ctx, from)
+		if err != nil {
+			return err
+		}
+		unsure = false
+		return send(withDate(*p, last))
+	})
+}
+
+// lastRollback returns what this replica knows of the rollbacks, or an error if one of them refuses the cursor.
+func (s *Server) lastRollback(ctx context.Context, from feed.Cursor) (last rollback.Record, err error) {
+	if replica, ok := s.backend.(backend.Selector); ok {
+		last, err = replica.LastRollback(ctx)
+	}
+	if reused := from.Reused(last); reused != nil {
+		return last, reused
+	}
+	return last, err
+}
+
+// withDate returns a page whose end is dated if it is a gap.
+func withDate(p feed.Page, last rollback.Record) *feed.Page {
+	if p.Gap {
+		p.Stamp = feed.Dated(p.Next, last).Stamp
+	}
+	return &p
 }
 
 func (r replicaRole) resume(
@@ -102,7 +149,7 @@ func (r replicaRole) resume(
 ) error {
 	s := r.s
 	if !from.Stamped() {
-		return s.follow(ctx, part, from.Position, send)
+		return s.follow(ctx, part, from, send)
 	}
 
 	// A replica stops for a seal or a restore, so it has to check a cursor only once.
@@ -121,12 +168,16 @@ func (r replicaRole) resume(
 		return feed.OtherHistory(from)
 	case standing == feed.Trimmed:
 		gap := feed.GapAt(from.Position)
-		if err := send(&gap); err != nil {
+		last, err := s.lastRollback(ctx, from)
+		if err != nil {
+			return err
+		}
+		if err := send(withDate(gap, last)); err != nil {
 			return err
 		}
 		from.Position = gap.Next
 	}
-	return s.follow(ctx, part, from.Position, send)
+	return s.follow(ctx, part, from, send)
 }
 
 // A clusterSource implements mirror.Source on behalf of a stream's caller, whose rights the stream checks.

@@ -63,7 +63,7 @@ func (f *followService) serveFeed(w http.ResponseWriter, r *http.Request, kind f
 	out := newLineWriter(w)
 	f.serveLines(out, r, f.feedOutflow(q, func(p *feed.Page) error {
 		if isHeartbeat(p) {
-			return out.write(fmt.Appendf(nil, `{"heartbeat":true,"next":"%v","resume":"%v"}`+"\n", p.Next, p.Resume()))
+			return out.write(fmt.Appendf(nil, `{"heartbeat":true,"next":"%[1]v","resume":"%[1]v"}`+"\n", p.Resume()))
 		}
 		return out.write(wire.AppendFeedLines(nil, kind, p))
 	}))

@@ -23,6 +23,9 @@ func (b served) pageAnswer(e *execution.Engine, q *message.FetchSignature, read 
 		return b.feedPage(e, q)
 	case len(q.Op) > 0:
 		cursor, err := feed.ParseCursor(string(q.Op))
+		if reused := cursor.Reused(execution.LastRollback(e)); reused != nil {
+			return signedanswer.EncodeReused(reused), nil
+		}
 		return signedanswer.EncodeStanding(cursor, b.seals.Locate(e, cursor)), err
 	case read.At > 0 && read.At >= read.From.N:
 		// Any batch from the floor on follows all writes that have been answered, and the signers agree on this one.
@@ -41,6 +44,10 @@ func (b served) feedPage(e *execution.Engine, question *message.FetchSignature) 
 	}
 	if err != nil {
 		return nil, err
+	}
+
+	if reused := q.From.Reused(execution.LastRollback(e)); reused != nil {
+		return signedanswer.EncodeReused(reused), nil
 	}
 
 	// A page is cut only between batches, for the reason that signedanswer.EncodePage gives.

@@ -8,6 +8,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/watchlist"
 	"github.com/pbft-go/pbft/server/execution"
@@ -68,6 +69,11 @@ func (b served) watchForPeer(peer int, q *message.FetchSignature) {
 	if query, err := signedanswer.ParsePageQuery(subject, q.Op); err == nil {
 		b.exec.feeds.watched(kind).Watch("/"+strconv.Itoa(peer), query.Prefix)
 	}
+}
+
+// LastRollback implements backend.Selector.
+func (b served) LastRollback(ctx context.Context) (rollback.Record, error) {
+	return askExecutor(inBulk(ctx), b.exec, execution.LastRollback)
 }
 
 // PageEnd implements backend.Selector.

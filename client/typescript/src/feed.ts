@@ -11,7 +11,7 @@ const ERA_SIZE = 8;
 interface Item {
   /** The place in the feed, such as "12.3". */
   readonly position: string;
-  /** The position after this item. It does not name its history, so store `resume` instead. */
+  /** The same as `resume`. */
   readonly next: string;
   /** Store this, and pass it as `from` to continue after this item. The client always sets it. */
   readonly resume?: string;
@@ -89,7 +89,7 @@ function readEntry(r: Reader, era: Uint8Array) {
 
 function placeOf({ next, micros }: RawEntry) {
   const position = `${next.batch}.${next.index - 1}`;
-  return { position, next: plain(next), resume: resume(next), time: new Date(micros / 1000) };
+  return { position, next: resume(next), resume: resume(next), time: new Date(micros / 1000) };
 }
 
 export function toEvent(entry: RawEntry): FeedEvent {

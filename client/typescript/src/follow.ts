@@ -2,9 +2,9 @@
 
 import { newQuestion, Subject } from "./answer.js";
 import { type Cluster, PATIENCE } from "./cluster.js";
-import { concat, printable, toBytes } from "./encoding.js";
+import { concat, printable, toBytes, toHex } from "./encoding.js";
 import { ConfigError, OtherHistoryError } from "./errors.js";
-import { type Gap, type Page, PageState, parsePage, plain, type RawEntry, resume } from "./feed.js";
+import { type Gap, type Page, PageState, parsePage, plain, type Position, type RawEntry, resume } from "./feed.js";
 import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 import { Turns } from "./turns.js";
@@ -15,10 +15,35 @@ export const LONG_POLL = 5000;
 const QUIET_PERIOD = 1000;
 /** No prefix that the replicas accept is longer, nor is any topic. */
 export const MAX_PREFIX = 1024;
+/** The stamp of a position that is not known to follow any rollback. */
+const BEFORE_ALL = "1".padStart(32, "0");
 
 /** Runs work with a signal that is aborted once the iteration has ended, or has waited for too long. */
 export type Run = <T>(work: (signal: Signal) => Promise<T>) => Promise<T>;
 type Attempt<T> = (endpoint: Endpoint, signal: AbortSignal) => Promise<T>;
+
+/** Dates a plain position, so that the replicas refuse it if a rollback may have used it again. */
+function checked(position: string): string {
+  const [place = "", stamp = ""] = position.split("@");
+  return /[^0]/.test(stamp) || /^1(\.0)?$/.test(place) ? position : `${place}@${BEFORE_ALL}`;
+}
+
+function otherHistory(position: string, { next }: Page): OtherHistoryError {
+  const [place = "", stamp = ""] = position.split("@");
+  if (/[^0]/.test(stamp.slice(0, 16))) {
+    return new OtherHistoryError(
+      `position ${position} belongs to another history: the cluster has been restored from a backup, ` +
+        "or sealed with a loss of batches or a change of their results, since. " +
+        "Rebuild what you derived from the feed, and follow it from the beginning",
+    );
+  }
+
+  return new OtherHistoryError(
+    `position ${place} may belong to another history, because a restore or a seal has used the positions after ` +
+      `${plain(next)} again: continue from the resume of an item, or rebuild what you derived from the feed; ` +
+      `if you are sure that the position dates from after the last recovery, pass ${place}@${toHex(next.stamp)}`,
+  );
+}
 
 function pageOp(position: string, prefix: Uint8Array): Uint8Array {
   const [place = "", stamp = ""] = position.split("@");
@@ -45,6 +70,18 @@ export class Pager {
   /** Asks whether a position is in the cluster's history. Without one, the page's next position is the present. */
   position(resume = ""): Promise<Page> {
     return this.ask(Subject.POSITION, toBytes(resume), parsePage);
+  }
+
+  /** Returns the cursor that precedes all future items. */
+  async now(): Promise<string> {
+    return this.dated((await this.position()).next);
+  }
+
+  /** Returns a cursor for a position of the current history, which has no stamp if it follows a gap. */
+  async dated(at: Position): Promise<string> {
+    if (at.stamp.some(Boolean) || at.batch <= 1) return resume(at);
+    const { state, next } = await this.position(checked(plain(at)));
+    return state === PageState.OTHER_HISTORY ? resume({ ...at, stamp: next.stamp }) : plain(at);
   }
 
   /** Waits for the changes at a position. Up to the batch `awaited`, a page is not held back for lack of any. */
@@ -102,7 +139,7 @@ export async function* follow<T>(
   convert: (entry: RawEntry) => T,
   topic = "",
 ): AsyncGenerator<(T | Gap)[], never> {
-  let position = from === "now" ? resume((await pager.position()).next) : String(from);
+  let position = from === "now" ? await pager.now() : String(from);
   if (!/^\d{1,19}(\.\d{1,9})?(@([0-9a-fA-F]{32})?)?$/.test(position)) {
     throw new ConfigError(
       `a position must look like "12.3", or be "now" or the resume of an item, got "${printable(position)}"`,
@@ -110,18 +147,27 @@ export async function* follow<T>(
   }
 
   for (;;) {
-    const { state, next, entries } = await pager.page(subject, position, topic);
-    if (state === PageState.OTHER_HISTORY) {
-      throw new OtherHistoryError(
-        `position ${position} belongs to another history: the cluster has been restored from a backup, ` +
-          "or sealed with a loss of batches or a change of their results, since. " +
-          "Rebuild what you derived from the feed, or follow from a plain position",
-      );
-    }
-    if (state === PageState.IDLE) continue;
+    const page = await pager.page(subject, checked(position), topic);
+    if (page.state === PageState.OTHER_HISTORY) throw otherHistory(position, page);
+    if (page.state === PageState.IDLE) continue;
 
-    const gap: Gap = { type: "gap", position: position.replace(/@.*/, ""), next: plain(next), resume: resume(next) };
-    yield state === PageState.GAP ? [gap] : entries.filter((entry) => entry.topic.startsWith(topic)).map(convert);
-    position = resume(next);
+    if (page.state === PageState.GAP) {
+      const gap = await passGap(pager, position, page.next);
+      yield [gap];
+      position = gap.next;
+    } else {
+      yield page.entries.filter((entry) => entry.topic.startsWith(topic)).map(convert);
+      position = resume(page.next);
+    }
   }
+}
+
+async function passGap(pager: Pager, position: string, end: Position): Promise<Gap> {
+  const next = await pager.dated(end);
+  if (next !== resume(end)) {
+    // The date may be that of a rollback which has come after the gap was signed.
+    const answer = await pager.position(checked(position));
+    if (answer.state === PageState.OTHER_HISTORY) throw otherHistory(position, answer);
+  }
+  return { type: "gap", position: position.replace(/@.*/, ""), next, resume: next };
 }

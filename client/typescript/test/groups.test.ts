@@ -185,9 +185,10 @@ for (const [name, forge] of Object.entries(FORGERIES)) {
 /** Has all endpoints answer in epoch 1, which has the given rules. */
 function beginEpoch(fake: SteppedCluster, rules: number): void {
   const proofs = chain([proof(1, { rules })]);
-  for (const subject of ["NUMBERS", "PROGRESS"]) {
+  for (const subject of ["NUMBERS", "PROGRESS", "POSITION"]) {
+    const result = new Uint8Array(subject === "POSITION" ? 33 : 16);
     const later: Respond = (call) => ({
-      answer: { ...answer(call, new Uint8Array(16), undefined, FOUNDERS, 1), chain: proofs },
+      answer: { ...answer(call, result, undefined, FOUNDERS, 1), chain: proofs },
     });
     fake.lie(subject, later, ALL);
   }

@@ -92,7 +92,10 @@ type FeedPosition struct {
 	// The sequence number of a batch.
 	Batch uint64 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
 	// The index among the batch's entries in this feed, starting at 0.
-	Index         uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Index uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// Names the history to which the position belongs, in 16 bytes. Only the "next" field of a
+	// response has it, so that a request from there detects a restore.
+	Stamp         []byte `protobuf:"bytes,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,12 +144,21 @@ func (x *FeedPosition) GetIndex() uint32 {
 	return 0
 }
 
+func (x *FeedPosition) GetStamp() []byte {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
+}
+
 // FollowRequest says what to follow, and from where.
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The feed.
 	Feed Feed `protobuf:"varint,1,opt,name=feed,proto3,enum=pbft.v1.Feed" json:"feed,omitempty"`
 	// The first position of interest. If it is not set, the feed starts at the beginning.
+	// Without a stamp, a proxy refuses a position that a restore or a seal may have used again, but
+	// a replica does not check it, so use "resume" for a position that you have stored.
 	From *FeedPosition `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// If this is not 0, the stream ends with status OK once about this many bytes have been sent.
 	LimitBytes uint32 `protobuf:"varint,3,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
@@ -156,7 +168,7 @@ type FollowRequest struct {
 	HeartbeatSeconds uint32 `protobuf:"varint,4,opt,name=heartbeat_seconds,json=heartbeatSeconds,proto3" json:"heartbeat_seconds,omitempty"`
 	// Replaces "from" with the "resume" field of an earlier response, or with "now" for new entries
 	// only. The call fails with OUT_OF_RANGE if a restore or a seal has dropped the batches that the
-	// follower has seen.
+	// follower has seen, or may have used a plain position such as "12.3" again.
 	Resume string `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Selects the events whose topics, or the changes whose keys, begin with these bytes. While there
 	// are none, a response that reports the progress arrives about once a second.
@@ -314,7 +326,7 @@ func (x *FollowResponse) GetResume() string {
 // FeedEntry is an executed operation, an event or a change.
 type FeedEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The entry's position. To resume after this entry, add one to the index.
+	// The entry's position. A restore may use it again, so store "resume" instead.
 	Position *FeedPosition `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
 	// The agreed time of the batch, in microseconds since the Unix epoch.
 	TimeUs int64 `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
@@ -335,6 +347,9 @@ type FeedEntry struct {
 	OmittedSize uint64 `protobuf:"varint,9,opt,name=omitted_size,json=omittedSize,proto3" json:"omitted_size,omitempty"`
 	// The digest of an omitted value, 32 bytes.
 	OmittedDigest []byte `protobuf:"bytes,10,opt,name=omitted_digest,json=omittedDigest,proto3" json:"omitted_digest,omitempty"`
+	// Continues after this entry if it is passed as the "resume" field of a request. It is left out
+	// if limit_bytes is 2097152, by which the Go client's streams are known.
+	Resume        string `protobuf:"bytes,11,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -439,14 +454,22 @@ func (x *FeedEntry) GetOmittedDigest() []byte {
 	return nil
 }
 
+func (x *FeedEntry) GetResume() string {
+	if x != nil {
+		return x.Resume
+	}
+	return ""
+}
+
 var File_pbft_v1_follow_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/follow.proto\x12\apbft.v1\":\n" +
+	"\x14pbft/v1/follow.proto\x12\apbft.v1\"P\n" +
 	"\fFeedPosition\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\rR\x05index\"\xdb\x01\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\x12\x14\n" +
+	"\x05stamp\x18\x03 \x01(\fR\x05stamp\"\xdb\x01\n" +
 	"\rFollowRequest\x12!\n" +
 	"\x04feed\x18\x01 \x01(\x0e2\r.pbft.v1.FeedR\x04feed\x12)\n" +
 	"\x04from\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04from\x12\x1f\n" +
@@ -459,7 +482,7 @@ const file_pbft_v1_follow_proto_rawDesc = "" +
 	"\aentries\x18\x01 \x03(\v2\x12.pbft.v1.FeedEntryR\aentries\x12)\n" +
 	"\x04next\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04next\x12\x10\n" +
 	"\x03gap\x18\x03 \x01(\bR\x03gap\x12\x16\n" +
-	"\x06resume\x18\x04 \x01(\tR\x06resume\"\xaa\x02\n" +
+	"\x06resume\x18\x04 \x01(\tR\x06resume\"\xc2\x02\n" +
 	"\tFeedEntry\x121\n" +
 	"\bposition\x18\x01 \x01(\v2\x15.pbft.v1.FeedPositionR\bposition\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12\x16\n" +
@@ -471,7 +494,8 @@ const file_pbft_v1_follow_proto_rawDesc = "" +
 	"\tno_result\x18\b \x01(\bR\bnoResult\x12!\n" +
 	"\fomitted_size\x18\t \x01(\x04R\vomittedSize\x12%\n" +
 	"\x0eomitted_digest\x18\n" +
-	" \x01(\fR\romittedDigest*]\n" +
+	" \x01(\fR\romittedDigest\x12\x16\n" +
+	"\x06resume\x18\v \x01(\tR\x06resume*]\n" +
 	"\x04Feed\x12\x14\n" +
 	"\x10FEED_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bFEED_LOG\x10\x01\x12\x0f\n" +

@@ -30,7 +30,8 @@ it with --replica. Its output is then unchecked.
 With --json, --follow, --events or --from, it prints one JSON object per line instead.
 These lines include the results, and show only what f+1 replicas confirm. To resume,
 pass the last line's "resume" to --from, which fails if a restore or a seal has since
-dropped that line's batch. docs/feeds.md describes the format.
+dropped that line's batch. A plain position such as 12.3 is refused once a restore or
+a seal may have used it again. docs/feeds.md describes the format.
 
 Exit codes: 0 done; 1 too few replicas confirm the history, or --from belongs to
 another history.`

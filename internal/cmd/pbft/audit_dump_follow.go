@@ -37,14 +37,19 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 	if err != nil {
 		return err
 	}
+
+	feeds := private.Of(client).Feeds()
 	if f.from == fromNow {
-		from = feed.Cursor{Position: feed.Position{Batch: last + 1}}
+		if from, err = feeds.Date(ctx, feed.Position{Batch: last + 1}); err != nil {
+			return err
+		}
 	}
+	from = from.Checked()
+
 	wanted := feed.Selection{Kind: kind, Prefix: f.topic, Awaited: last}
 	if f.follow {
 		last = math.MaxUint64
 	}
-	feeds := private.Of(client).Feeds()
 	if last < from.Start().Batch { // There is nothing to print, but that may be because the position is foreign.
 		_, err := feeds.Locate(ctx, from)
 		return err

@@ -23,6 +23,9 @@ func EraOf(c crypto.ClusterID, epoch uint64) Era {
 	return Era(binary.BigEndian.Uint32(c[:]))<<32 | Era(uint32(epoch))
 }
 
+// SameCluster reports whether two eras belong to one cluster.
+func (e Era) SameCluster(o Era) bool { return e>>32 == o>>32 }
+
 // IsBefore reports whether an era's epoch is earlier than the given one.
 func IsBefore(e Era, epoch uint64) bool { return uint32(e) < uint32(epoch) }
 
@@ -58,13 +61,14 @@ func (p Position) Seen() uint64 {
 	return p.Batch - 1
 }
 
-// A Cursor is a position that names its history, unless its stamp is zero.
+// A Cursor is a position that names its history. If its stamp is zero, it is plain, and if the stamp has only a time,
+// it is dated.
 type Cursor struct {
 	Position
 	Stamp Stamp // Stamp describes the batch that Position.Seen returns.
 }
 
-// Stamped reports whether the cursor names its history.
+// Stamped reports whether the cursor describes the last batch that its follower has seen.
 func (c Cursor) Stamped() bool { return c.Stamp.Era != 0 }
 
 // String returns the position, followed by any stamp in the form "12.3@0a1b...".
@@ -72,7 +76,7 @@ func (c Cursor) String() string {
 	b := make([]byte, 0, 64)
 	b = append(strconv.AppendUint(b, c.Batch, 10), '.')
 	b = strconv.AppendUint(b, uint64(c.Index), 10)
-	if c.Stamped() {
+	if !c.isPlain() {
 		var stamp [StampSize]byte
 		b = hex.AppendEncode(append(b, '@'), c.Stamp.Append(stamp[:0]))
 	}
@@ -126,7 +130,7 @@ const (
 // one that follows what the follower has seen, so the follower must be told of a gap.
 func GapAt(p Position) Page { return Page{From: p, Next: Position{Batch: p.Batch + 1}, Gap: true} }
 
-// SealedAt is like GapAt, for changes that precede the seal which began an era. It is the only gap with a stamp.
+// SealedAt is like GapAt, for changes that precede the seal which began an era. It is the only gap with an era.
 func SealedAt(p Position, era Era) Page {
 	page := GapAt(p)
 	page.Stamp.Era = era
@@ -139,7 +143,6 @@ var ErrOtherHistory = errors.New("belongs to another history")
 // OtherHistory returns that error.
 func OtherHistory(c Cursor) error {
 	return fmt.Errorf("position %v %w: the cluster has since been restored from a backup, or sealed with a loss of "+
-		"batches or a change of their results; rebuild what you have derived from the feed, or follow it from a plain "+
-		"position such as 1.0",
-		c, ErrOtherHistory)
+		"batches or a change of their results; rebuild what you have derived from the feed, and follow it from "+
+		"the beginning", c, ErrOtherHistory)
 }

@@ -165,8 +165,8 @@ type Page struct {
 	Entries    []Entry
 	Gap        bool
 
-	// Stamp is that of the cursor at Next. All batches of a page have its era. It is zero for a gap, unless SealedAt has
-	// made it.
+	// Stamp is that of the cursor at Next. All batches of a page have its era. A gap has no era, unless SealedAt has
+	// made it, but its end may be dated.
 	Stamp Stamp
 }
 

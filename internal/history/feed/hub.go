@@ -120,9 +120,6 @@ func (h *Hub) Select(ctx context.Context, s Selection, from Cursor) iter.Seq2[Pa
 		}()
 		for {
 			page, err := f.nextInHistory(ctx)
-			if err == nil && page.Gap {
-				page.Next = f.skipGaps(ctx)
-			}
 			if !yield(page.WithPrefix(s.Kind, s.Prefix), err) || err != nil {
 				return
 			}

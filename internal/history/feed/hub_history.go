@@ -56,7 +56,7 @@ func (h *Hub) members(ctx context.Context) (Members, error) {
 
 // Locate returns the standing of a cursor, or ErrOtherHistory if it is Foreign.
 func (h *Hub) Locate(ctx context.Context, c Cursor) (Standing, error) {
-	if !c.Stamped() {
+	if c.isPlain() {
 		return Within, nil
 	}
 
@@ -70,11 +70,23 @@ func (h *Hub) Locate(ctx context.Context, c Cursor) (Standing, error) {
 // nextInHistory is like next, but returns only a page that continues the follower's history.
 func (f *follower) nextInHistory(ctx context.Context) (Page, error) {
 	from := Cursor{Position: f.at, Stamp: f.stamp}
-	page, err := f.nextInTerm(ctx, from)
+	page, err := f.nextAfter(ctx, from)
 	for errors.Is(err, errNoPage) {
 		f.at = from.Position
-		page, err = f.nextInTerm(ctx, from)
+		page, err = f.nextAfter(ctx, from)
 	}
+	if err != nil {
+		return Page{}, err
+	}
+
+	f.at = page.Next
+	f.stamp = page.Resume().Checked().Stamp
+	return page, nil
+}
+
+// nextAfter makes one attempt at nextInHistory, and returns errNoPage if another one is needed.
+func (f *follower) nextAfter(ctx context.Context, from Cursor) (Page, error) {
+	page, err := f.nextInTerm(ctx, from)
 	if err != nil {
 		return Page{}, err
 	}
@@ -90,9 +102,44 @@ func (f *follower) nextInHistory(ctx context.Context) (Page, error) {
 		}
 	}
 
-	f.at = page.Next
-	f.stamp = page.Stamp
+	if page.Gap {
+		return f.completeGap(ctx, page)
+	}
 	return page, nil
+}
+
+// completeGap extends a gap by those that follow it immediately, and dates its end.
+func (f *follower) completeGap(ctx context.Context, gap Page) (Page, error) {
+	f.at = gap.Next
+	gap.Next = f.skipGaps(ctx)
+	end, err := f.date(ctx, gap.Next)
+	if err != nil {
+		return Page{}, err
+	}
+	gap.Stamp = end.Stamp
+
+	// A rollback in the meantime would have given its date to a follower that has not been checked against it.
+	m, err := f.hub.members(ctx)
+	if err == nil && m.term != f.located {
+		err = errNoPage
+	}
+	return gap, err
+}
+
+// date returns the cursor for the end of a gap. A mirror starts afresh there, and must not wait long for a date that it
+// will not use. Without one, the cursor is at worst refused needlessly.
+func (f *follower) date(ctx context.Context, end Position) (Cursor, error) {
+	if f.Kind != Changes {
+		return f.hub.Date(ctx, end)
+	}
+
+	soon, cancel := context.WithTimeout(ctx, termCheck)
+	defer cancel()
+	c, err := f.hub.Date(soon, end)
+	if expiredAlone(soon, ctx) {
+		return c, nil
+	}
+	return c, err
 }
 
 // nextInTerm locates the follower's cursor if a term has begun, and returns the next page of that term, or errNoPage.
@@ -147,7 +194,7 @@ func (f *follower) locate(ctx context.Context, from Cursor) (Standing, error) {
 // nextSoon waits for the next page, but gives up with errNoPage after termCheck. The caller then looks for a seal,
 // after which the page might never come.
 func (f *follower) nextSoon(ctx context.Context) (Page, error) {
-	if f.stamp.Era == 0 {
+	if f.stamp == (Stamp{}) {
 		return f.next(ctx) // The follower's cursor names no history, so no seal can invalidate it.
 	}
 

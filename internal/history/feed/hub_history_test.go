@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -209,6 +210,40 @@ func FuzzCursor(f *testing.F) {
 		}
 		if again, err := ParseCursor(c.String()); err != nil || again != c {
 			t.Errorf("%q is written as %v, which is read as %v: %v", text, c, again, err)
+		}
+	})
+}
+
+// gapped is a sealable whose first page is a gap, and which is sealed as soon as the end of that gap is to be dated.
+type gapped struct{ sealable }
+
+func (s *gapped) Stream(ctx context.Context, _ Members, _ int, _ Selection, at Position, take func(Page) bool) error {
+	if at.Batch < 20 {
+		take(Page{From: at, Next: Position{Batch: 20}, Gap: true})
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (s *gapped) Locate(ctx context.Context, c Cursor) (Standing, error) {
+	if !c.IsDated() {
+		return s.sealable.Locate(ctx, c)
+	}
+	if s.seals.Load() == 0 {
+		s.seal()
+	}
+	return Foreign, c.Reused(rollback.Record{TimeUS: 1000, Batch: s.kept, First: s.kept})
+}
+
+func TestAGapDoesNotHideARollbackThatFollowsIt(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		src := &gapped{sealable{kept: 5, sealed: make(chan struct{})}}
+		from := Cursor{Position: Position{Batch: 9}, Stamp: src.stampOf(8)}
+		for page, err := range NewHub(t.Context(), src, nil).Resume(t.Context(), Log, from) {
+			if !errors.Is(err, ErrOtherHistory) {
+				t.Errorf("got %+v and %v, want the follower to be refused", page, err)
+			}
+			break
 		}
 	})
 }

@@ -22,7 +22,8 @@ type Source interface {
 	Verdict(voters quorum.Voters, failures map[int]error) error
 	// Outvoted reports replicas whose pages contradict what f+1 others have confirmed.
 	Outvoted(m Members, replicas quorum.Set)
-	// Locate returns the standing of a stamped cursor, once enough replicas agree on it.
+	// Locate returns the standing of a cursor that is not plain, once enough replicas agree on it. It refuses a dated
+	// one with a *ReusedError.
 	Locate(ctx context.Context, c Cursor) (Standing, error)
 }
 

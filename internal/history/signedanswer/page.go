@@ -29,7 +29,7 @@ type PageQuery struct {
 // PageOp returns the op of a question about the changes or the events with a prefix.
 func PageOp(from feed.Cursor, prefix string) []byte {
 	cursor := from.String()
-	if !from.Stamped() {
+	if from.Stamp == (feed.Stamp{}) {
 		cursor += "@"
 	}
 	return []byte(cursor + " " + prefix)
@@ -71,6 +71,22 @@ func EncodeStanding(c feed.Cursor, s feed.Standing) []byte {
 	b := EncodeNow(c)
 	b[0] = stateOf[s]
 	return b
+}
+
+// EncodeReused returns the result that refuses a dated cursor. It has the limit in place of the cursor.
+func EncodeReused(e *feed.ReusedError) []byte { return EncodeStanding(e.Limit, feed.Foreign) }
+
+// DecodeReused returns the error that such a result describes.
+func DecodeReused(result []byte, at feed.Position) error {
+	in := crypto.NewReader(result)
+	in.U8()
+	limit := feed.Position{Batch: in.U64(), Index: in.U32()}
+	in.U32()
+	stamp := feed.ReadStamp(&in)
+	if err := in.Done(); err != nil {
+		return fmt.Errorf("decoding the refusal of position %v: %w", at, err)
+	}
+	return &feed.ReusedError{At: at, Limit: feed.Cursor{Position: limit, Stamp: stamp}}
 }
 
 // DecodeStanding returns the standing that a result of SUBJECT_POSITION or SUBJECT_STATE reports for its cursor.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/rollback"
 )
 
 // A Resumer is a Feed that outlives a seal of the cluster, and so has to keep checking a follower's history.
@@ -23,6 +24,8 @@ type Selector interface {
 	PageEnd(ctx context.Context, s feed.Selection, from feed.Position) (feed.Position, error)
 	// Shorten makes the selection's pages about past batches as short as those of a replica that has never watched it.
 	Shorten(s feed.Selection)
+	// LastRollback returns what the replica's state says about the positions that may have been used twice.
+	LastRollback(ctx context.Context) (rollback.Record, error)
 
 	// RunsKV reports whether the application is exactly kv, which lets every reader read every entry.
 	RunsKV() bool

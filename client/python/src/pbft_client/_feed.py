@@ -25,7 +25,7 @@ class _Item:
     position: str
     """The place in the feed, such as "12.3"."""
     next: str
-    """The position after this item. It does not name its history, so store `resume` instead."""
+    """The same as `resume`."""
 
 
 @dataclass(frozen=True)
@@ -102,7 +102,7 @@ class RawEntry(NamedTuple):
 
     def _place(self) -> tuple[str, str, datetime]:
         time = datetime.fromtimestamp(0, UTC) + timedelta(microseconds=self.time_us)
-        return f"{self.next.batch}.{self.next.offset - 1}", self.next.plain, time
+        return f"{self.next.batch}.{self.next.offset - 1}", self.next.resume, time
 
 
 class Page(NamedTuple):

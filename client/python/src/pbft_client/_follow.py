@@ -13,7 +13,7 @@ from ._cluster import PATIENCE, Cluster
 from ._encoding import printable
 from ._errors import ConfigError, OtherHistoryError, UnavailableError
 from ._failover import Attempt
-from ._feed import Gap, Page, PageState, RawEntry, parse_page
+from ._feed import Gap, Page, PageState, Position, RawEntry, parse_page
 from ._transport import Endpoint
 from ._turns import Turns
 
@@ -21,8 +21,31 @@ _LONG_POLL = 5  # How long a replica holds the question for a page while there i
 _QUIET_PERIOD = 1  # The same for a question about changes or a topic.
 MAX_PREFIX = 1024  # No prefix that the replicas accept is longer, nor is any topic.
 _POSITION = re.compile(r"[0-9]{1,19}(\.[0-9]{1,9})?(@([0-9a-fA-F]{32})?)?")
+_BEFORE_ALL = f"{1:032x}"  # The stamp of a position that is not known to follow any rollback.
 
 T = TypeVar("T")
+
+
+def _checked(position: str) -> str:
+    """Date a plain position, so that the replicas refuse it if a rollback may have used it again."""
+    plain, _, stamp = position.partition("@")
+    return position if stamp.strip("0") or plain in ("1", "1.0") else f"{plain}@{_BEFORE_ALL}"
+
+
+def _other_history(position: str, refusal: Page) -> OtherHistoryError:
+    plain, _, stamp = position.partition("@")
+    if stamp[:16].strip("0"):
+        return OtherHistoryError(
+            f"position {position} belongs to another history: the cluster has been restored from a backup, "
+            "or sealed with a loss of batches or a change of their results, since. "
+            "Rebuild what you derived from the feed, and follow it from the beginning"
+        )
+
+    return OtherHistoryError(
+        f"position {plain} may belong to another history, because a restore or a seal has used the positions after "
+        f"{refusal.next.plain} again: continue from the resume of an item, or rebuild what you derived from the feed; "
+        f"if you are sure that the position dates from after the last recovery, pass {plain}@{refusal.next.stamp.hex()}"
+    )
 
 
 def _page_op(position: str, prefix: bytes) -> bytes:
@@ -53,6 +76,17 @@ class Pager:
     async def position(self, resume: str = "") -> Page:
         """Ask whether a position is in the cluster's history. Without one, the page's next position is the present."""
         return await self.ask(Subject.POSITION, resume.encode(), parse_page)
+
+    async def now(self) -> str:
+        """Return the cursor that precedes all future items."""
+        return await self.dated((await self.position()).next)
+
+    async def dated(self, at: Position) -> str:
+        """Return a cursor for a position of the current history, which has no stamp if it follows a gap."""
+        if any(at.stamp) or at.batch <= 1:
+            return at.resume
+        answer = await self.position(_checked(at.plain))
+        return at._replace(stamp=answer.next.stamp).resume if answer.state == PageState.OTHER_HISTORY else at.plain
 
     async def changes(self, position: str, prefix: bytes, awaited: int) -> Page:
         """Wait for the changes at a position. Up to the batch `awaited`, a page is not held back for lack of any."""
@@ -138,27 +172,33 @@ class Follower(Generic[T]):
 
     async def step(self) -> list[T | Gap]:
         if self._position == "now":
-            self._position = (await self.pager.position()).next.resume
+            self._position = await self.pager.now()
 
         position = self._position
         if not isinstance(position, str) or not _POSITION.fullmatch(position):
             got = printable(repr(position))
             raise ConfigError(f'a position must look like "12.3", or be "now" or the resume of an item, got {got}')
 
-        page = await self.pager.page(self._subject, position, self._topic)
+        page = await self.pager.page(self._subject, _checked(position), self._topic)
         if page.state == PageState.OTHER_HISTORY:
-            raise OtherHistoryError(
-                f"position {position} belongs to another history: the cluster has been restored from a backup, "
-                "or sealed with a loss of batches or a change of their results, since. "
-                "Rebuild what you derived from the feed, or follow from a plain position"
-            )
+            raise _other_history(position, page)
         if page.state == PageState.IDLE:
             return []
+        if page.state == PageState.GAP:
+            return [await self._pass_gap(position, page.next)]
 
         self._position = page.next.resume
-        if page.state == PageState.GAP:
-            return [Gap(position.partition("@")[0], page.next.plain, page.next.resume)]
         return [self._convert(entry) for entry in page.entries if entry.topic.startswith(self._topic)]
+
+    async def _pass_gap(self, position: str, end: Position) -> Gap:
+        resume = await self.pager.dated(end)
+        if resume != end.resume:  # The date may be that of a rollback which has come after the gap was signed.
+            answer = await self.pager.position(_checked(position))
+            if answer.state == PageState.OTHER_HISTORY:
+                raise _other_history(position, answer)
+
+        self._position = resume
+        return Gap(position.partition("@")[0], resume, resume)
 
 
 class AsyncFeed(Generic[T]):

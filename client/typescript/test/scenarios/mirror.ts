@@ -205,10 +205,10 @@ export const mirrors: Scenarios = {
     const second = await writer.put([unique(), "2"]);
     const [entry] = await following;
     assert.equal(entry?.number, first.number);
-    assert.equal(entry.next, `${first.batch}.1`);
+    assert.equal(entry.next, entry.resume);
     assert.match(entry.resume ?? "", /^\d+\.1@[0-9a-f]{32}$/);
 
-    for (const from of [entry.resume ?? "", entry.next]) {
+    for (const from of [entry.next, `${first.batch}.1`]) {
       assert.equal((await program.log(1, { from }))[0]?.number, second.number);
     }
   },
@@ -336,7 +336,8 @@ export async function restore(t: TestContext, cluster: TestCluster): Promise<voi
   const copies = LANGUAGES.map(() => new Copy(truth));
   for (const copy of copies) await copy.update(writer);
   const [dropped] = await writer.log(1, { from: `${truth.batch}.0` });
-  const from = dropped?.resume ?? assert.fail("the entry has no resume");
+  const from = dropped?.next ?? assert.fail("there is no entry");
+  const positions = [from, from.replace(/@.*/, ""), await writer.position()];
 
   await writer.close();
   await cluster.restore("state.pbft");
@@ -349,9 +350,13 @@ export async function restore(t: TestContext, cluster: TestCluster): Promise<voi
   for (const [i, language] of LANGUAGES.entries()) {
     const program = await reopen(language);
     const error = { name: "OtherHistoryError", message: /another history/ };
-    await Promise.all([from, beyondTheHead].map((from) => assert.rejects(program.log(1, { from }), error)));
+    await Promise.all([...positions, beyondTheHead].map((from) => assert.rejects(program.log(1, { from }), error)));
     await assert.rejects(program.events(1, { from }), error);
     assert.deepEqual(await copies[i]?.update(program), ["other_cluster"]);
-    assert.ok((await program.log(1, { from: `${truth.batch}.0` }))[0]?.number);
+
+    const now = await program.position();
+    const { number } = await program.put([unique(), "4"]);
+    assert.equal((await program.log(1, { from: now }))[0]?.number, number);
+    assert.ok((await program.log(1, { from: `${kept}.0` }))[0]?.number);
   }
 }

@@ -22,6 +22,7 @@ import {
   u8,
 } from "../../src/encoding.js";
 import { RefusedError } from "../../src/errors.js";
+import { PageState } from "../../src/feed.js";
 import { Message } from "../../src/message.js";
 import { native } from "../../src/native.js";
 import type { ClientOptions } from "../../src/options.js";
@@ -198,6 +199,8 @@ export function honest(call: Call): ReturnType<Respond> {
   if (subject === "OUTCOME" && Buffer.from(call.op, "base64").readBigUInt64BE() >= NEXT) {
     return new RefusedError("NOT_FOUND", "the number is open");
   }
+  if (subject === "POSITION") return { answer: answer(call, page(PageState.IDLE, BATCH + 1)) };
+
   const results = { NUMBERS: new Uint8Array(16), PROGRESS: u64(NEXT), OUTCOME: u8(0), READ: toBytes("true") };
   return { answer: answer(call, new Map(Object.entries(results)).get(subject) ?? new Uint8Array()) };
 }
