@@ -36,7 +36,7 @@ func (j *job) explainGaps(ctx context.Context, at *attesters, h *backup.History)
 			"another backup, " + orLeaveItOut)
 	case len(missing) == 0:
 		return nil
-	case !at.hasTrimmed(ctx, missing[len(missing)-1].First):
+	case (at.failed != 0 && missing.Contains(at.last)) || !at.hasTrimmed(ctx, missing[len(missing)-1].First):
 		return fmt.Errorf("fewer than %d of the running replicas hold batches %v: start the others, wait until they "+
 			"have refilled their histories, and take an increment with --since", at.Voters.WeakQuorum(), missing)
 	case j.cfg.StateMachine == "log":

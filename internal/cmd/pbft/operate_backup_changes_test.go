@@ -43,7 +43,7 @@ func TestABackupWorksAfterEachChange(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "state_machine: kv", "ckpt_interval: 4")
-		wantAll(t, r.verified(t), "is valid", "in format 2", "0 keys of the application")
+		wantAll(t, r.verified(t), "is valid", "in format 3", "0 keys of the application")
 
 		r.want(t, exitOK, "submit", "--client", "admin", "put colour green")
 		r.want(t, exitOK, "member", "set", "max_clients=20000")

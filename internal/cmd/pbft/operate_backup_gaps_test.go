@@ -3,6 +3,7 @@
 package pbft
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -37,7 +38,7 @@ func TestABackupHoldsTheHistoryUnlessItIsToldNotTo(t *testing.T) {
 func TestAKeyThatMayNotReadTheHistoryStillSavesTheState(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t, "state_machine: kv\nckpt_interval: 4")
+		r := startSigned(t, "state_machine: kv", "ckpt_interval: 4", "rules_version: 9")
 		r.want(t, exitOK, "submit", "--client=admin", "put colour green")
 		narrow := r.keyWith(t, "narrow", "backup")
 
@@ -81,6 +82,11 @@ func TestATrimmedBeginningFailsOnlyTheBackupOfALog(t *testing.T) {
 
 			holed := r.withArchivists(t, [4]archivist{without(3, 4), {}, without(2, 4), without(3, 5)})
 			r.savedInPart(t, "of the running replicas hold batches 3", holed)
+
+			// A history that breaks off has not been trimmed, although too few voters have a hole.
+			down := archivist{err: errors.New("down")}
+			brokenOff := r.withArchivists(t, [4]archivist{down, without(5, 8), without(1, 8), {}})
+			r.savedInPart(t, "of the running replicas hold batches 5", brokenOff)
 		})
 	}
 }

@@ -147,7 +147,6 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 			{"a slow holder", [4]archivist{empty, empty, good, {delay: time.Second}}, ""},
 			{"scattered parts", [4]archivist{noResults, noResults, noEvents, noEvents}, ""},
 			{"half upgraded", [4]archivist{old, old, good, good}, ""},
-			{"a trickle that is needed", [4]archivist{drips, empty, empty, good}, "kept the backup waiting"},
 			{"one copy of a part", [4]archivist{good, noResults, noResults, noResults}, "results or events of 16 batches"},
 		} {
 			began := time.Now()
@@ -163,12 +162,17 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 		for want, fakes := range map[string][4]archivist{ //maporder: each by itself
 			"of the running replicas hold batches 3": {plants, holed, holed, good},
 			"the replicas no longer have batches 1":  {trims, trims, trims, trims},
+			"kept the backup waiting":                {drips, empty, empty, good},
 			"too many replicas failed":               {down, down, down, good},
 			"must be upgraded to release 0.11":       {old, old, old, good},
 			"contradicts the certified history tree": {plants, plants, plants, plants},
 		} {
 			read.Store(false)
+			began := time.Now()
 			file := r.savedInPart(t, want, r.withArchivists(t, fakes))
+			if took := time.Since(began); took > 4*time.Minute {
+				t.Errorf("%s: the backup took %v", want, took)
+			}
 			if _, _, out := r.saved(t, "--since", file); strings.Contains(out, "lacks") {
 				t.Errorf("%s: an increment has not filled the gaps: %s", want, out)
 			}

@@ -99,7 +99,7 @@ func TestABackupContainsEveryAnsweredRequest(t *testing.T) {
 		r.want(t, exitOK, "submit", "put colour green")
 		file := filepath.Join(t.TempDir(), "state.pbft")
 		if out := r.want(t, exitOK, "backup", file); !strings.HasPrefix(out, file+": the state after batch 128, of ") ||
-			!strings.HasSuffix(out, "; 3 replicas signed it\n") {
+			!strings.HasSuffix(out, "; 3 replicas signed it; it has the history of 128 batches\n") {
 			t.Errorf("backup printed %q, want a summary with batch 128 and 3 signers", out)
 		}
 		b, err := os.ReadFile(file)
@@ -306,7 +306,7 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 			string(got.GetResult()) != "OK" {
 			t.Errorf("repeating another old request through Submit returned %v, %v; want OK", got, err)
 		}
-		next.want(t, exitExpired, "submit", "--client", "7", "--number", "1", "put colour red")
+		next.want(t, exitReused, "submit", "--client", "7", "--number", "1", "put colour red")
 		if out := next.want(t, exitOK, "get", "colour"); out != "blue" {
 			t.Errorf("a request was executed twice: the colour is %q", out)
 		}
