@@ -30,10 +30,14 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/wire"
 )
+
+// withFloor is a time at which a rollback sets a floor above 0.
+var withFloor = time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // A past is a cluster with a key for alice, and the data of an earlier moment to which it can return.
 type past struct {
@@ -45,8 +49,9 @@ type past struct {
 }
 
 // startPast starts a cluster, writes the key "kept", and saves that moment.
-func startPast(t *testing.T, settings ...string) *past {
-	r := startSigned(t, append(settings, "state_machine: kv", "durability: disk", "ckpt_interval: 4")...)
+func startPast(t *testing.T, version int) *past {
+	r := startSigned(t, fmt.Sprint("rules_version: ", version), "state_machine: kv", "durability: disk",
+		"ckpt_interval: 4")
 	p := &past{running: r, alice: r.keyWith(t, "alice", "submit,read"), config: r.Config, copies: t.TempDir()}
 	r.want(t, exitOK, p.alice, "put", "kept", "1")
 	_, p.backup, _ = r.saved(t)
@@ -66,23 +71,23 @@ func startPast(t *testing.T, settings ...string) *past {
 func (p *past) goBack(t *testing.T, restore bool) {
 	p.Stop()
 	time.Sleep(time.Minute)
-	now := time.Now().AddDate(27, 0, 0) // The fake clock is in a year before any floor.
 
 	next := *p.config
 	next.Epoch++
+	next.Sealed = nil
 	next.DataDir = t.TempDir()
 	var states []*replica.Sealed
 	if restore {
 		next.ClusterID = crypto.ClusterID{p.Config.ClusterID[0] + 1}
-		next.FormerIDs = []crypto.ClusterID{p.config.ClusterID}
+		next.FormerIDs = append([]crypto.ClusterID{p.config.ClusterID}, next.FormerIDs...)
 		states = sure(replica.Restore(replica.RestoreOptions{
-			Backup: bytes.NewReader(p.backup), From: p.config, Config: &next, Rollback: now,
+			Backup: bytes.NewReader(p.backup), From: p.config, Config: &next, Rollback: time.Now(),
 			KeyFiles: maps.Collect(slices.All(p.Keys)),
 		})).Replicas
 	} else {
 		for i, key := range p.Keys {
 			dir := filepath.Join(p.copies, fmt.Sprint(i))
-			o := replica.SealOptions{Dir: dir, Config: &next, Index: i, KeyFile: key, Rollback: now}
+			o := replica.SealOptions{Dir: dir, Config: &next, Index: i, KeyFile: key, Rollback: time.Now()}
 			states = append(states, sure(replica.Seal(o)))
 		}
 	}
@@ -116,10 +121,11 @@ func takeFence(t *testing.T, client *pbftclient.Client, key string) int64 {
 }
 
 func TestFencingNumbersNeverRepeat(t *testing.T) {
+	longtest.Slow(t)
 	for name, steps := range rollbacks { //maporder: each by itself
 		t.Run(name, func(t *testing.T) {
-			testport.Simulate(t, func(t *testing.T) {
-				p := startPast(t)
+			testport.SimulateAt(t, withFloor, func(t *testing.T) {
+				p := startPast(t, 10)
 				var fences []int64
 				hold := func() {
 					client := p.connect(t)
@@ -149,8 +155,8 @@ func TestFencingNumbersNeverRepeat(t *testing.T) {
 }
 
 func TestALockCountsFromTheFloorOnceTheRulesAreRaised(t *testing.T) {
-	testport.Simulate(t, func(t *testing.T) {
-		p := startPast(t, "rules_version: 9")
+	testport.SimulateAt(t, withFloor, func(t *testing.T) {
+		p := startPast(t, 9)
 		p.goBack(t, true)
 		p.wants(t, exitUsage, "needs rules_version 10", p.alice, "add", "--from-floor", "n", "1")
 
@@ -172,10 +178,10 @@ func TestALockCountsFromTheFloorOnceTheRulesAreRaised(t *testing.T) {
 	})
 }
 
-// A feedLine is the part of a feed's line that a follower goes by.
-type feedLine struct{ Position, Next, Op string }
+// A logLine is the part of a feed's line that a follower goes by.
+type logLine struct{ Position, Next, Op string }
 
-func lastLine(t *testing.T, out string) (line feedLine) {
+func lastLine(t *testing.T, out string) (line logLine) {
 	lines := slices.DeleteFunc(strings.Split(out, "\n"), func(s string) bool { return !strings.HasPrefix(s, "{") })
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &line); err != nil {
 		t.Fatal(err)
@@ -267,7 +273,7 @@ func wantFirst(t *testing.T, entrances map[string]entrance, firsts map[string]st
 }
 
 // write executes n puts of a key, and returns the line of the last.
-func (p *past) write(t *testing.T, key string, n int) feedLine {
+func (p *past) write(t *testing.T, key string, n int) logLine {
 	for i := range n {
 		p.want(t, exitOK, p.alice, "put", key, fmt.Sprint(i))
 	}
@@ -275,10 +281,11 @@ func (p *past) write(t *testing.T, key string, n int) feedLine {
 }
 
 func TestAFollowerCannotSkipTheEntriesAfterARollback(t *testing.T) {
+	longtest.Slow(t)
 	for name, steps := range rollbacks { //maporder: each by itself
 		t.Run(name, func(t *testing.T) {
-			testport.Simulate(t, func(t *testing.T) {
-				p := startPast(t)
+			testport.SimulateAt(t, withFloor, func(t *testing.T) {
+				p := startPast(t, 9)
 				kept := p.write(t, "kept", 0)
 				firsts := map[string]string{kept.Position: "put kept 1", kept.Next: "put new 0", "1000000": refused}
 				for _, restore := range steps {
@@ -315,8 +322,8 @@ func TestAFollowerCannotSkipTheEntriesAfterARollback(t *testing.T) {
 }
 
 func TestAnOrdinarySealLeavesPlainPositionsValid(t *testing.T) {
-	testport.Simulate(t, func(t *testing.T) {
-		p := startPast(t)
+	testport.SimulateAt(t, withFloor, func(t *testing.T) {
+		p := startPast(t, 10)
 		p.beginAgain(t, false)
 		current := p.write(t, "new", 6)
 		entrances, _ := p.entrances(t)
@@ -325,8 +332,8 @@ func TestAnOrdinarySealLeavesPlainPositionsValid(t *testing.T) {
 }
 
 func TestAFollowerContinuesAfterAGapUntilTheNextRollback(t *testing.T) {
-	testport.Simulate(t, func(t *testing.T) {
-		p := startPast(t)
+	testport.SimulateAt(t, withFloor, func(t *testing.T) {
+		p := startPast(t, 10)
 		p.goBack(t, true)
 		p.write(t, "hidden", 6)
 		p.config = p.Config
