@@ -34,11 +34,17 @@ type RestoreOptions struct {
 	Bases []string
 	// SkipHistory restores only the state. The history is then not read, and no bases are needed.
 	SkipHistory bool
-	// Newer names later records of the cluster: data directories, backups, or the output of "pbft audit --json". Restore
-	// warns of the batches in them that it drops, and of each revocation that it undoes.
-	Newer []string
-	// Rollback is the present time, and must be the same on all hosts. The floor is derived from it.
+	// Rollback is the present time, and must be the same on all hosts. The floor is derived from it. It may be zero if
+	// KeyFiles names all replicas.
 	Rollback time.Time
+	// Bar holds public keys that no client may have any more. It must be the same on all hosts.
+	Bar []string
+	// Newer names later records of the cluster: data directories, backups, or the output of "pbft audit --json". Restore
+	// fails if they or From show that a key would come back which has been revoked or replaced. They never change the
+	// state, so they may differ between the hosts.
+	Newer []string
+	// Keep holds the public keys that may come back nevertheless.
+	Keep []string
 	// From is a configuration of the cluster that was backed up. Its replicas' keys are used to verify the backup.
 	From *config.Config
 	// Config is the configuration of the new cluster.
@@ -66,12 +72,26 @@ type Restored struct {
 	// It also says whether idempotency keys are about to expire.
 	Warnings []string
 
-	expiry *Expiry // expiry is that of each of the Replicas.
+	// These are the same for each of the Replicas.
+	expiry  *Expiry
+	outcome *Outcome
 }
 
 // Restore creates, from a backup, the data directories with which replicas begin a new cluster. Each directory must be
 // missing or empty, or contain only what an interrupted Restore left behind.
-func Restore(o RestoreOptions) (done *Restored, err error) {
+func Restore(o RestoreOptions) (*Restored, error) {
+	evidence := Evidence{Newer: o.Newer, Files: []*config.Config{o.From}, Keep: o.Keep}
+	return Restoring{RestoreOptions: o, Evidence: evidence}.Restore()
+}
+
+// A Restoring is a restore, together with all that "pbftd recover" knows about its host. It is not public.
+type Restoring struct {
+	RestoreOptions
+	Evidence Evidence // Evidence takes the place of Newer and Keep.
+}
+
+// Restore is like the function Restore.
+func (o Restoring) Restore() (done *Restored, err error) {
 	if o.Fill != nil {
 		return o.found(&Restored{}, nil, nil)
 	}
@@ -91,11 +111,18 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 	if err != nil {
 		return nil, err
 	}
+
+	if o.Rollback.IsZero() {
+		if len(o.KeyFiles) < o.Config.NumReplicas() {
+			return nil, errors.New("a restore on several hosts needs the same time on each: set Rollback to the present")
+		}
+		o.Rollback = time.Now()
+	}
 	return o.found(done, in, old)
 }
 
 // found creates the data directories, and adds their replicas to done. in and old are nil if there is no backup.
-func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Config) (_ *Restored, err error) {
+func (o Restoring) found(done *Restored, in *backup.Reader, old *config.Config) (_ *Restored, err error) {
 	app := o.StateMachine
 	if app == nil {
 		app = noApplication{}
@@ -129,7 +156,7 @@ func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Con
 		if err != nil {
 			return nil, err
 		}
-		s := &Sealed{Dir: dirs[i].path, expiry: done.expiry}
+		s := &Sealed{Dir: dirs[i].path, expiry: done.expiry, outcome: done.outcome}
 		if err := f.voteFor(work, app, s); err != nil {
 			return nil, err
 		}
@@ -232,7 +259,7 @@ func (*anyVersion) MaxVersion() uint64 { return math.MaxUint64 }
 // writeState creates a data directory for the new cluster with the state from the backup. old holds the latest settings
 // in the backup. It describes the backup in done. If in is nil, the state comes from o.Fill instead.
 func (f *founder) writeState(
-	dir string, in *backup.Reader, old *config.Config, o RestoreOptions, done *Restored,
+	dir string, in *backup.Reader, old *config.Config, o Restoring, done *Restored,
 ) (err error) {
 	var failed error
 	store, err := storage.Open(storage.Options{
@@ -258,7 +285,7 @@ func (f *founder) writeState(
 	}
 
 	// Reading a record may load a whole state, which must be out of memory again before that of the backup comes in.
-	newer, err := o.readNewer()
+	records, err := o.Evidence.read(in.Header.Cluster)
 	if err != nil {
 		return err
 	}
@@ -271,11 +298,18 @@ func (f *founder) writeState(
 			return err
 		}
 	}
-	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
-	if !o.Rollback.IsZero() {
-		execution.RollBack(e, o.Rollback.UnixMicro())
+
+	settings := config.EncodeValues(in.Header.Latest())
+	before := pastOf(e, in.Header.Cluster, settings)
+	e.RecordRestore(in.Header.Cluster, settings)
+	if done.outcome, err = rollBack(e, before, f.cfg, o.Rollback, o.Bar); err != nil {
+		return err
 	}
-	undone := o.undone(e, in.Header, newer)
+	undone, err := o.Evidence.review(done.outcome, records)
+	if err != nil {
+		return err
+	}
+
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
 		if err := storage.MarkRemembers(dir, f.cfg.Digest()); err != nil {
 			return err
@@ -284,7 +318,7 @@ func (f *founder) writeState(
 	if err := f.executeNull(e, f.cfg.Epoch, in.Header.State.N, in.Header.State.LastTimeUS); err != nil {
 		return err
 	}
-	ofHistory, err := restoreHistory(e, in, o)
+	ofHistory, err := restoreHistory(e, in, o.RestoreOptions)
 	if err != nil {
 		return fmt.Errorf("cannot restore the history (--history=false restores the state alone): %w", err)
 	}

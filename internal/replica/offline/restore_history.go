@@ -21,7 +21,7 @@ const recordOverhead = 256
 // restoreHistory stores the history of a backup, whose state has been read, and that of its bases.
 func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (warnings []string, err error) {
 	if o.SkipHistory {
-		return nil, nil
+		return []string{"the history is left out, so " + lacksHistory(o.Config)}, nil
 	}
 	var bases []*backup.History
 	for _, name := range o.Bases {
@@ -44,8 +44,8 @@ func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (w
 	}
 
 	warnings = in.History.Warnings()
-	if in.History == nil && o.Config.StateMachine == "log" {
-		warnings = append(warnings, "the backup has no history, so the new cluster cannot list the entries of the old log")
+	if in.History == nil {
+		warnings = append(warnings, "the backup has no history, so "+lacksHistory(o.Config))
 	}
 	size := e.SavedHistoryBytes()
 	keep := int64(o.Config.HistoryLimit())
@@ -55,6 +55,15 @@ func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (w
 			"configuration before you start any replica", size>>20+1, keep>>20))
 	}
 	return warnings, nil
+}
+
+// lacksHistory says what a cluster cannot do if it is restored without a history.
+func lacksHistory(c *config.Config) string {
+	const receipts = "the receipts for all earlier requests are gone, unless their owners have saved them"
+	if c.StateMachine == "log" {
+		return "the new cluster cannot list the entries of the old log, and " + receipts
+	}
+	return receipts
 }
 
 // importBase verifies the backup in the named file, and stores its history.

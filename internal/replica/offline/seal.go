@@ -39,7 +39,7 @@ type SealOptions struct {
 	// UpTo, if it is not nil, drops the batches after this one, unless they are known to be committed.
 	UpTo *uint64
 	// Rollback, if it is not zero, declares that the seal may lose answered writes. It is the present time, and must be
-	// the same on all hosts. See RestoreOptions.Rollback.
+	// the same on all hosts. The floor is derived from it. The result warns if it is zero although it is needed.
 	Rollback time.Time
 
 	// Current is the configuration that this host has used so far, if it is known. It supplies the previous addresses of
@@ -69,7 +69,9 @@ type Sealed struct {
 	Warnings  string // Warnings has a line for each weakness of the new configuration, and names dropped requests.
 	Fetched   bool   // Fetched is set if the replica had lost its data, so that the state may lack more than Lacks says.
 
-	expiry *Expiry // expiry is nil unless idempotency keys are in danger. As a pointer, it keeps Sealed comparable.
+	// As pointers, these keep Sealed comparable.
+	expiry  *Expiry  // expiry is nil unless idempotency keys are in danger.
+	outcome *Outcome // outcome is nil unless the recovery is a rollback.
 }
 
 // BorrowData is the advice for a host that has no data of its own to seal.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/execution"
@@ -23,6 +24,10 @@ type Sealing struct {
 	ChooseEpoch func(end End, settings []byte) (uint64, error)
 	// AcceptLoss allows a log that is damaged, and a copy whose state cannot be verified.
 	AcceptLoss bool
+	// Proposal takes the place of a Rollback that is zero, if the seal cannot show that it is complete.
+	Proposal time.Time
+	// Bar holds the public keys that a rollback bars.
+	Bar []string
 }
 
 // Seal is like the function Seal, but also returns the tail of the log, including any batches that the state lacks.

@@ -40,6 +40,11 @@ type finisher struct {
 	timeUS  int64  // timeUS is the agreed time of the last batch that the engine has executed.
 	halted  bool   // halted is set if the replica has halted, and has committed nothing since.
 	damaged bool   // damaged is set if the log has been salvaged.
+	altered bool   // altered is set if its end is invalid, and has been left out.
+
+	// These are the cluster's latest agreed values and its voters, once the log has been replayed.
+	settings []byte
+	voters   []int
 
 	// reproduced is the last batch of the saved state, or of a later certified state that the replay has arrived at.
 	reproduced uint64
@@ -176,7 +181,8 @@ func (f *finisher) catchUp(app *replay.Recorder, loaded *execution.Loaded) error
 	}
 
 	log := y.tail()
-	if y.invalid != nil {
+	f.altered = y.invalid != nil
+	if f.altered {
 		f.report.Warnings += fmt.Sprintf("warning: the log of replica %d has been altered, and its end is left out: %v\n",
 			f.old.Replica, y.invalid)
 	}
@@ -328,6 +334,7 @@ func (f *finisher) prepare(maxVersion uint64) (err error) {
 	if e := f.engine.LatestEpoch(); e != nil && e.Settings != nil {
 		settings = e.Settings
 	}
+	f.settings = settings
 
 	epoch := f.epoch + 1
 	if o.ChooseEpoch != nil {
@@ -406,9 +413,9 @@ func (f *finisher) describe(settings []byte) error {
 		f.report.Warnings += fmt.Sprintf("warning: the state has %d bytes, but max_state_bytes is %d, so it cannot grow\n",
 			size, next.MaxStateBytes)
 	}
-	voters := setup.Members(now, f.engine.LatestEpoch())
+	f.voters = setup.Members(now, f.engine.LatestEpoch())
 	for _, i := range setup.Members(next, nil) {
-		if !slices.Contains(voters, i) {
+		if !slices.Contains(f.voters, i) {
 			f.report.Warnings += fmt.Sprintf("warning: replica %d has had no vote so far, but gets one; a quorum is then "+
 				"%d of %d replicas\n", i, protocol.Quorum(next.NumReplicas()), next.NumReplicas())
 		}
@@ -430,9 +437,8 @@ func (f *finisher) endEpoch(dir string) error {
 		return err
 	}
 
-	e.RecordSeal(config.EncodeValues(next.Agreed()))
-	if !f.o.Rollback.IsZero() {
-		execution.RollBack(e, f.o.Rollback.UnixMicro())
+	if err := f.recordSeal(); err != nil {
+		return err
 	}
 	e.LeaveEpochs(next.Epoch, next.Digest())
 	err := f.founder.executeNull(e, next.Epoch-1, f.report.Executed, f.timeUS)

@@ -19,6 +19,7 @@ type Vote struct {
 	Changes string // Changes is equal in votes for the same configuration, whatever their epochs.
 
 	Own      bool   // Own is set if the state comes from the voter's own data.
+	Newcomer bool   // Newcomer is set if the voter had no vote in the old epoch.
 	Log      *Tail  // Log is the log that the voter has sealed.
 	Executed uint64 // Executed is the last batch of that log in the state.
 	Reaches  uint64 // Reaches is the last batch that may have been answered, which Log may not list.
@@ -53,6 +54,9 @@ type Count struct {
 	Votes []*Vote // Votes holds the latest vote of each member, including Mine.
 	Won   []*Vote // Won holds the matching votes of a quorum, if there is one.
 
+	// Ordinary is set if Won is for a seal that is not a rollback, and must therefore show that it is complete.
+	Ordinary bool
+
 	Fetch      bool
 	AcceptLoss bool
 	Waived     bool // Waived is set if the operator has already given up the batches that Mine leaves out of its log.
@@ -63,13 +67,14 @@ type Remedy int
 
 // These are all the answers of Decide.
 const (
-	Finish  Remedy = iota // Nothing is left to do.
-	Fetch                 // This host follows the quorum, and fetches its state.
-	Collect               // Votes are missing.
-	Agree                 // Everybody votes again, with the same changes.
-	Raise                 // Those who have voted for an earlier epoch repeat their votes in a later one.
-	Restart               // The cluster runs until the logs are equal. If it cannot run, the remedy is Borrow.
-	Borrow                // Everybody votes for the data of the member that got furthest.
+	Finish   Remedy = iota // Nothing is left to do.
+	Fetch                  // This host follows the quorum, and fetches its state.
+	Collect                // Votes are missing.
+	Agree                  // Everybody votes again, with the same changes.
+	Raise                  // Those who have voted for an earlier epoch repeat their votes in a later one.
+	Restart                // The cluster runs until the logs are equal. If it cannot run, the remedy is Borrow.
+	Borrow                 // Everybody votes for a rollback to the data of the member that got furthest.
+	RollBack               // Everybody repeats the vote as a rollback.
 )
 
 // A Loss holds batches that may have been answered, and that the quorum's state lacks.
@@ -104,6 +109,9 @@ func (c *Count) Decide() Ruling {
 	if len(losses) > 0 && !c.AcceptLoss {
 		return c.converge(losses)
 	}
+	if c.NeedsRollback(losses) {
+		return Ruling{Remedy: RollBack, Losses: losses, Epoch: c.highestEpoch() + 1}
+	}
 	if !c.hasState() && !c.Fetch {
 		return Ruling{Remedy: Fetch, Losses: losses}
 	}
@@ -116,6 +124,37 @@ func (c *Count) Decide() Ruling {
 		return Ruling{Remedy: Raise, Epoch: highest}
 	}
 	return Ruling{Remedy: Finish, Losses: losses, Keep: c.keep()}
+}
+
+// NeedsRollback reports whether this host may finish with the quorum's state, and with these losses, only in a rollback.
+func (c *Count) NeedsRollback(losses []Loss) bool {
+	if !c.Ordinary {
+		return false
+	}
+
+	// A quorum that runs without this host has every answered write, so a batch that was only accepted is not one. The
+	// operator has to confirm that it runs, but a commit would contradict that.
+	if !c.hasState() {
+		return slices.ContainsFunc(losses, c.isCommitted)
+	}
+
+	// An answered write is in the logs of a quorum, which shares a correct host with these witnesses.
+	witnesses := 0
+	for _, v := range c.Won {
+		if v.Own && !v.Newcomer && v.Reaches <= v.Executed {
+			witnesses++
+		}
+	}
+	return len(losses) > 0 || witnesses < protocol.Quorum(c.Voters)
+}
+
+// isCommitted reports whether a loss includes a batch that its log shows as committed.
+func (c *Count) isCommitted(loss Loss) bool {
+	log := c.Held
+	if loss.Of != nil {
+		log = loss.Of.Log
+	}
+	return loss.Forked || loss.Batches[0].N <= log.Committed
 }
 
 // hasState reports whether the host has prepared the quorum's state itself.

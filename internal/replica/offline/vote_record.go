@@ -23,10 +23,12 @@ type VoteRecord struct {
 	Epoch uint64        // Epoch is the highest epoch for which the host has voted.
 	State crypto.Digest // State is the state for which it has voted in that epoch.
 
-	// The remaining fields describe the last recovery that the host has finished. Log is nil if there is none.
+	// These fields describe the last recovery that the host has finished. Log is nil if there is none.
 	Finished uint64 // Finished is the epoch that it began.
 	First    uint64 // First is the last batch of that epoch's first state.
 	Log      *Tail  // Log holds the batches that the host knows to be in that state.
+
+	RollbackUS int64 // RollbackUS is the time of the last rollback that the host has finished, or 0.
 }
 
 // Permits reports whether the host may vote for a first state.
@@ -57,6 +59,7 @@ func (v *VoteRecord) Merge(other *VoteRecord) {
 		v.First = other.First
 		v.Log = other.Log
 	}
+	v.RollbackUS = max(v.RollbackUS, other.RollbackUS)
 }
 
 // An End describes the data from which a host builds a first state. It is zero for a restore or an import.

@@ -26,9 +26,9 @@ func readNewer(t *testing.T, text string) (acts int, allocated uint64, err error
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	list, _, err := RestoreOptions{}.readRecord(name)
+	x, err := Evidence{}.readRecord(name, crypto.ClusterID{})
 	runtime.ReadMemStats(&after)
-	return len(list), (after.TotalAlloc - before.TotalAlloc) >> 20, err
+	return len(x.acts), (after.TotalAlloc - before.TotalAlloc) >> 20, err
 }
 
 // savedTrail returns n acts in JSON, each of which has the given fields.
