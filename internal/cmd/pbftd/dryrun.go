@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 )
 
 // rehearseCluster does the work of restoreCluster in a temporary directory, and reports what dir would hold.
@@ -41,6 +42,8 @@ func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (er
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s would be the key of an additional administrator.\n", adminKey)
 	}
+	fmt.Fprintln(p.stdout)
+	p.reportRollback(p.stdout, offline.OutcomeOf(done.Replicas[0]), filepath.Join(dir, defaultConfig))
 	p.warnAll(done.Warnings)
 	p.adviseRestoreForKeys(done, dir, true)
 	return p.emitRestored(r, b, done, &cluster)

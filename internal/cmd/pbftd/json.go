@@ -224,10 +224,31 @@ type stateJSON struct {
 	State  string `json:"state,omitempty"`
 	Dir    string `json:"dir"`
 	Vote   string `json:"vote,omitempty"`
+
+	Rollback *rollbackJSON `json:"rollback,omitempty"`
+}
+
+// rollbackJSON describes a recovery that may lose answered writes.
+type rollbackJSON struct {
+	Time     string   `json:"time"`
+	Floor    int64    `json:"floor"`
+	Revision int64    `json:"revision,omitempty"`
+	Admins   []string `json:"admins"`
+	Clients  []string `json:"clients"`
 }
 
 func stateAsJSON(s *offline.Sealed) stateJSON {
-	return stateJSON{N: s.N, State: s.State.Hex(), Dir: s.Dir, Vote: s.Vote}
+	state := stateJSON{N: s.N, State: s.State.Hex(), Dir: s.Dir, Vote: s.Vote}
+	if o := offline.OutcomeOf(s); o != nil {
+		state.Rollback = &rollbackJSON{
+			Time: offline.FormatTime(o.Time), Floor: o.Floor, Revision: o.Revision,
+			Admins: cli.List(o.Config.Admins), Clients: []string{},
+		}
+		for _, g := range o.Grants {
+			state.Rollback.Clients = append(state.Rollback.Clients, g.Name)
+		}
+	}
+	return state
 }
 
 // emitSealed emits the result of "recover seal".

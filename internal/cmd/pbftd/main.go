@@ -52,6 +52,7 @@ type program struct {
 	title          string           // title is shown by --version and /healthz.
 	apps           apps.Table       // apps lists the applications that the program can run.
 	extra          []*cobra.Command // extra holds the commands that only pbftd itself has.
+	args           []string         // args is the command line, for messages that repeat it.
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	json           io.Writer               // json is standard output while a command runs with --json, and otherwise nil.
@@ -78,6 +79,7 @@ func (p *program) main(args []string) int {
 		defer p.stopPacing()
 	}
 
+	p.args = args
 	cmd.SetArgs(args)
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)

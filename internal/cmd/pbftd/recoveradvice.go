@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 )
 
@@ -17,6 +18,10 @@ type adviser struct {
 	ruling offline.Ruling
 	voted  pending // voted describes this host's vote, if it has one.
 	lines  []string
+
+	about        rollbackPlan // about is that of the quorum, or else that of this host.
+	joint        rollbackPlan // joint is the rollback that all members can vote for.
+	anyRollsBack bool
 }
 
 func (a *adviser) say(format string, args ...any) {
@@ -24,8 +29,16 @@ func (a *adviser) say(format string, args ...any) {
 }
 
 // sayVote adds a command that votes in the epoch of the ruling.
-func (a *adviser) sayVote(command string) {
-	a.say("  %s %s --epoch %d%s >NAME.vote", a.names.Self, command, a.ruling.Epoch, a.voted.Words)
+func (a *adviser) sayVote(command string, rollback rollbackPlan) {
+	a.say("  %s %s --epoch %d%s%s >NAME.vote", a.names.Self, command, a.ruling.Epoch, a.voted.Words, rollback.flags())
+}
+
+// jointIf returns the rollback that all members can vote for if one is wanted, and otherwise none.
+func (a *adviser) jointIf(wanted bool) rollbackPlan {
+	if wanted {
+		return a.joint
+	}
+	return rollbackPlan{}
 }
 
 // sayFinish adds a command that finishes.
@@ -54,10 +67,10 @@ func (a *adviser) advise(seals bool) error {
 		return a.conclude()
 	case remedy == offline.Raise:
 		a.raise()
+	case remedy == offline.RollBack:
+		a.rollBack()
 	case remedy == offline.Agree || !seals:
-		a.say("Everybody needs the same flags, and in a restore or an import the same snapshot or backup. Agree on them. "+
-			"Then everybody votes again with --epoch %d. If this host's were right, it runs:", a.ruling.Epoch)
-		a.sayVote(a.voted.command())
+		a.agree()
 	default:
 		a.converge()
 	}
@@ -66,11 +79,51 @@ func (a *adviser) advise(seals bool) error {
 	if a.here != "" {
 		a.say("On this host, each command also needs%s", a.here)
 	}
-	if c.Won != nil && len(a.ruling.Losses) > 0 && a.ruling.Remedy != offline.Raise {
-		a.say("As a last resort, this drops the requests, although they may have been answered:")
-		a.sayFinish(a.fetchFlag() + " --accept-loss")
+	if len(a.ruling.Losses) > 0 && a.ruling.Remedy != offline.Raise && a.ruling.Remedy != offline.RollBack {
+		a.lastResort()
 	}
 	return a.conclude()
+}
+
+// lastResort says how to give up the requests that the quorum's state lacks.
+func (a *adviser) lastResort() {
+	switch {
+	case a.count.NeedsRollback(a.ruling.Losses):
+		a.say("As a last resort, the requests can be dropped, although they may have been answered. For that, everybody " +
+			"repeats the vote as a rollback, with the same time, and then finishes with --accept-loss:")
+		a.sayVote(a.voted.command(), a.joint)
+		return
+	case a.count.Ordinary:
+		a.say("If a quorum is already running without this host, the requests were never answered. Only then, run:")
+	default:
+		a.say("As a last resort, this drops the requests, although they may have been answered:")
+	}
+	a.sayFinish(a.fetchFlag() + " --accept-loss")
+}
+
+// rollBack says how to continue with a state that may lack answered writes.
+func (a *adviser) rollBack() {
+	if len(a.ruling.Losses) == 0 {
+		a.say("Fewer than %d of the old voters have voted for this state from their own data, so it may lack answered "+
+			"requests. If more of them have their data, ask for their votes.", protocol.Quorum(a.count.Voters))
+	}
+	a.say("Only a rollback may lose requests, because it keeps numbers from repeating and revoked keys from coming back. " +
+		"Everybody votes again with the same --rollback, even those that have finished. This host runs:")
+	a.sayVote(a.voted.command(), a.joint)
+}
+
+// agree says how to arrive at one plan.
+func (a *adviser) agree() {
+	if a.anyRollsBack && !a.about.rollsBack() {
+		a.say("Another member has voted for a rollback. That is needed only if fewer than %d replicas have their data; "+
+			"otherwise, wait for their votes.", protocol.Quorum(a.count.Voters))
+	}
+	if a.joint.Barred != "" {
+		a.say("The command below bars every key that any vote bars. Its report names the clients that this revokes.")
+	}
+	a.say("Everybody needs the same flags, and in a restore or an import the same snapshot or backup. Agree on them. "+
+		"Then everybody votes again with --epoch %d. If this host's were right, it runs:", a.ruling.Epoch)
+	a.sayVote(a.voted.command(), a.jointIf(a.anyRollsBack))
 }
 
 func (a *adviser) conclude() error {
@@ -129,7 +182,7 @@ func (a *adviser) raise() {
 	} else {
 		a.say("For example, they run:")
 	}
-	a.sayVote(a.voted.command())
+	a.sayVote(a.voted.command(), a.about)
 }
 
 // converge says how to arrive at equal logs.
@@ -144,7 +197,7 @@ func (a *adviser) converge() {
 	if restarts {
 		a.say("The replicas stopped at different batches, but a quorum has its data. " +
 			"Unless somebody has finished, start the replicas, let them catch up, and stop them. Everybody then runs:")
-		a.sayVote("recover seal")
+		a.sayVote("recover seal", a.jointIf(a.about.rollsBack()))
 	}
 
 	// A quorum that agrees from its own data needs no lender, and must not be sent to whoever claims the most.
@@ -159,13 +212,13 @@ func (a *adviser) converge() {
 	}
 	if restarts {
 		a.say("A replica with a damaged log cannot run, so do not start them if a quorum would need it.")
-		a.say("If they cannot run, the data of %s is the furthest. That host runs the same command.", lender)
+		a.say("If they cannot run, the data of %s is the furthest. That host runs:", lender)
 	} else {
 		a.say("The replicas stopped at different batches, and the data of %s is the furthest. That host runs:", lender)
-		a.sayVote("recover seal")
 	}
-	a.say("The others get a copy of its data directory, and run:")
-	a.sayVote("recover seal COPY")
+	a.sayVote("recover seal", a.joint)
+	a.say("The others get a copy of its data directory, and run this, with the same time:")
+	a.sayVote("recover seal COPY", a.joint)
 	a.say("If a host refuses that copy, try its data instead. If every copy is refused, take the one that needs " +
 		"--accept-loss on the fewest hosts.")
 }

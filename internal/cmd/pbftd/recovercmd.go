@@ -37,6 +37,7 @@ type recovery struct {
 	acceptLoss   bool
 	epoch        uint64 // epoch is the lowest epoch for which the operator wants to vote.
 	raised       bool   // raised is set if this host votes for a later epoch than its data alone would lead to.
+	lastPlan     plan   // lastPlan is that of the pending vote which a new one replaces.
 
 	places recordPlaces
 	past   *record // past is this host's record in the cluster of its configuration.
@@ -176,6 +177,7 @@ func (r *recovery) prepare(vote func() error) error {
 		if err := r.recordPending(mine); err != nil {
 			return err
 		}
+		r.lastPlan = mine.plan
 	}
 
 	attempt := func() error {
@@ -247,6 +249,10 @@ verifies with this host's configuration unless --from names another. It reports 
 would change or be lost, and prints a vote. The first organisation omits --id, and sends
 the others the backup and the command that restore then prints.
 
+A restore is a rollback: it sets a floor for numbers, and voids the open proposals. If
+this host knows that a key has been revoked or replaced since the backup, restore stops,
+and prints the command that keeps the key out.
+
 With DIR, which must be missing or empty, restore instead creates a whole cluster there,
 with new keys for all replicas and for an additional administrator. That needs no votes,
 but suits only a cluster that one party runs.
@@ -265,11 +271,18 @@ its series with --base.`,
 	jointly := r.bindVoting(cmd, func(args []string) error {
 		var planned plan
 		_, _ = rand.Read(planned.Cluster[:]) // never fails
+		putTimeInID(&planned.Cluster, cmp.Or(r.at, present()))
 		copy(planned.Cluster[:], *id)
 		if (*id != nil && len(*id) != len(planned.Cluster)) || planned.Cluster == r.own.ClusterID ||
 			slices.Contains(r.own.FormerIDs, planned.Cluster) {
 			return cli.Misused(fmt.Errorf("--id must be 64 hexadecimal digits that no cluster has used, got %x", *id))
 		}
+
+		at, isDrawn := timeInID(planned.Cluster)
+		if !isDrawn {
+			at = r.proposeTime(planned.Cluster)
+		}
+		planned.rollbackPlan = newRollbackPlan(cmp.Or(r.at, at), r.bar)
 
 		r.file = args[0]
 		r.from = cmp.Or(r.from, r.config)
@@ -294,12 +307,12 @@ func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error 
 	given := slices.DeleteFunc([]string{"id", "epoch", "index", "key", "data-dir"},
 		func(name string) bool { return !flags.Changed(name) })
 	for _, edit := range r.list {
-		if edit.Name != "set" {
+		_, notKey := crypto.ParsePublicKey(edit.Value)
+		if edit.Name == "set" || edit.Name == "admin-key" || (edit.Name == "remove" && notKey == nil) {
+			r.changes = append(r.changes, edit)
+		} else {
 			given = append(given, edit.Name)
-			continue
 		}
-		name, value, _ := strings.Cut(edit.Value, "=")
-		r.changes = append(r.changes, config.Value{Name: name, Value: value})
 	}
 	if len(given) > 0 {
 		return cli.Misused(fmt.Errorf("--%s applies to one host's vote, so it cannot be used with a directory", given[0]))
@@ -311,7 +324,8 @@ func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error 
 
 	r.file = backup
 	r.from = cmp.Or(r.from, r.config)
-	return r.withBackup(&r.restoration, func(in *openBackup) error { return r.restoreCluster(&r.restoration, in, dir) })
+	err := r.withBackup(&r.restoration, func(in *openBackup) error { return r.restoreCluster(&r.restoration, in, dir) })
+	return r.explainRevivals(err, "nothing was created")
 }
 
 func (r *recovery) restore(planned plan, in *openBackup) error {
@@ -342,26 +356,24 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	}}
 	if r.damaged == nil && r.held.Cluster == h.Cluster {
 		b.reach.committed = max(h.State.N, r.held.Committed)
-		if !slices.Contains(r.newer, r.live) {
-			r.newer = append(r.newer, r.live)
-		}
 	}
+
+	in.plan = planned.rollbackPlan
+	in.evidence = r.evidence(next, in.from, r.own)
 	next.DataDir = filepath.Dir(r.staged)
 	done, err := in.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile})
 	if err != nil {
-		return err
+		return r.refuseRevivals(err)
 	}
 	if err := r.checkFirst(b, done.Replicas[0]); err != nil {
 		return err
-	}
-	if r.newer == nil && next.Signed() {
-		done.Warnings = append(done.Warnings, "all revocations since the backup are undone; --newer lists them")
 	}
 	fmt.Fprintf(r.stderr, "The new cluster begins with %s.\n%s\n", done.Backup, laterAnswersDropped)
 	r.warnAll(slices.Concat(done.Differences, done.Warnings))
 
 	bases := escape.ShellWord(strings.Join(r.bases, ","))
 	r.command = r.describeRestore(next.ClusterID, escape.ShellWord(r.file), escape.ShellWord(r.from), bases)
+	r.command += r.ownFlags()
 	line := r.describeRestore(next.ClusterID, "BACKUP", "OLD-CONFIG", "EARLIER-BACKUPS")
 	if err := r.vote(b, done.Replicas[0], h.Chain, line); err != nil {
 		return err

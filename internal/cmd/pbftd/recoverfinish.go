@@ -38,7 +38,8 @@ to run. The files may be saved emails. It updates the configuration, puts the ne
 directory in place, and keeps the previous ones under names that end in .old-N.
 
 Pass every vote that you have received. If one of them, or this host's data, shows that a
-seal would drop answered requests, finish changes nothing without --accept-loss.`,
+seal would drop answered requests, finish changes nothing unless the votes are for a
+rollback, and you add --accept-loss.`,
 		Args: cli.Args(1, math.MaxInt, "the files with the votes"),
 	}
 	start := cmd.Flags().Bool("start", false, "then run the replica")
@@ -150,7 +151,7 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 			">NAME.vote", r.names.Self, other.plan.Cluster[:], r.here)
 	}
 	if ruling.Remedy != offline.Finish {
-		return nil, r.refuse(c, ruling, about, mine)
+		return nil, r.refuse(c, ruling, r.latestOfMembers(all, about, mine), about, mine)
 	}
 
 	voters := votersOf(all, won)
@@ -160,8 +161,15 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 			"confirms it: add a survivor's vote, or, if there is none, --accept-loss")
 	}
 
+	if mine != nil && mine.matches(won) {
+		if err := r.reviewAgain(mine); err != nil {
+			return nil, err
+		}
+	}
+
 	r.warnOfOwnDamage()
 	r.reportTrust(c, voters)
+	r.warnOfMissingRollback(c, won, ruling.Losses)
 	if len(ruling.Losses) > 0 {
 		fmt.Fprintln(r.stderr, "warning:", describeLosses(ruling.Losses))
 	}
@@ -185,9 +193,12 @@ func (r *recovery) otherRestore(all []*ballot, mine *ballot) *ballot {
 	return nil
 }
 
-// refuse returns the error for a ruling that keeps this host from finishing.
-func (r *recovery) refuse(c *offline.Count, ruling offline.Ruling, about, mine *ballot) error {
-	a := &adviser{recovery: r, count: c, ruling: ruling}
+// refuse returns the error for a ruling that keeps this host from finishing. latest holds each member's last vote.
+func (r *recovery) refuse(c *offline.Count, ruling offline.Ruling, latest []*ballot, about, mine *ballot) error {
+	a := &adviser{recovery: r, count: c, ruling: ruling, about: about.plan.rollbackPlan}
+	latest = slices.DeleteFunc(latest, func(b *ballot) bool { return b.plan.Cluster != about.plan.Cluster })
+	a.joint = r.jointRollback(latest)
+	a.anyRollsBack = slices.ContainsFunc(latest, func(b *ballot) bool { return b.plan.rollsBack() })
 	if mine != nil {
 		a.voted = mine.pending
 	}
@@ -303,6 +314,8 @@ func (b *ballot) against(mine *ballot) string {
 	switch {
 	case b.plan.Cluster != mine.plan.Cluster || b.plan.Epoch != mine.plan.Epoch:
 		return fmt.Sprintf("it is for epoch %d of cluster %x", b.plan.Epoch, b.plan.Cluster[:])
+	case b.plan.Settings == mine.plan.Settings && b.plan.rollbackPlan != mine.plan.rollbackPlan:
+		return b.plan.against(mine.plan.rollbackPlan)
 	case b.plan != mine.plan:
 		return "it was made with other flags, and compared with this host's vote it would: " + strings.Join(lines, "; ")
 	}

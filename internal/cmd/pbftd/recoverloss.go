@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/offline"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
 	"github.com/pbft-go/pbft/server/storage/wal"
@@ -42,9 +43,16 @@ func (r *recovery) tally(all []*ballot, won, mine *ballot) (*offline.Count, erro
 
 	var states []*offline.Tail
 	for _, b := range votersOf(all, won) {
-		c.Won = append(c.Won, b.asVote(about))
+		v := b.asVote(about)
+		v.Newcomer = !slices.Contains(r.oldVoters(), b.replica)
+		c.Won = append(c.Won, v)
 		states = append(states, b.log())
 	}
+
+	// A recovery that an earlier release has begun is finished by that release's rules.
+	isImport := !slices.ContainsFunc(votersOf(all, won), func(b *ballot) bool { return b.reach.origin != importedData })
+	isInherited := mine != nil && mine.matches(won) && !mine.pending.KnowsRollbacks
+	c.Ordinary = !won.plan.rollsBack() && !won.plan.restores() && !isImport && !isInherited
 
 	// Tails list only some of the committed batches, but this host can look up the others.
 	var err error
@@ -66,8 +74,15 @@ func (r *recovery) tally(all []*ballot, won, mine *ballot) (*offline.Count, erro
 	return c, nil
 }
 
-// voters returns the number of voters in the old epoch, as far as this host knows.
-func (r *recovery) voters() int { return cmp.Or(len(r.held.Voters), r.own.NumReplicas()) }
+// oldVoters returns the voters in the old epoch, as far as this host knows.
+func (r *recovery) oldVoters() []int {
+	if len(r.held.Voters) > 0 {
+		return r.held.Voters
+	}
+	return setup.Members(r.own, nil)
+}
+
+func (r *recovery) voters() int { return len(r.oldVoters()) }
 
 // ownLog returns the log that this host answers for in a cluster, or nil. It lists the batches that it takes to compare
 // it with some others.
@@ -159,7 +174,7 @@ func (b *ballot) asVote(about *ballot) *offline.Vote {
 	v := &offline.Vote{
 		Replica:  b.replica,
 		State:    fmt.Sprint(b.plan, b.state.State),
-		Changes:  fmt.Sprint(b.plan.Cluster, values),
+		Changes:  fmt.Sprint(b.plan.Cluster, values, b.plan.rollbackPlan),
 		Own:      b.reach.origin == ownData,
 		Log:      b.log(),
 		Executed: b.reach.executed,
@@ -247,6 +262,21 @@ func (r *recovery) reportTrust(c *offline.Count, voters []*ballot) {
 		}
 		r.warnAll([]string{fmt.Sprintf(`you are trusting %s with all that "recover seal" could not verify, because fewer `+
 			"than %d replicas confirm this state from their own data", who, protocol.WeakQuorum(c.Voters))})
+	}
+}
+
+// warnOfMissingRollback warns if a recovery may lose writes, but was voted for by a server that knows no rollbacks.
+func (r *recovery) warnOfMissingRollback(c *offline.Count, won *ballot, losses []offline.Loss) {
+	if won.plan.rollsBack() || won.reach.origin == importedData {
+		return
+	}
+
+	asOrdinary := *c
+	asOrdinary.Ordinary = true
+	if won.plan.restores() || asOrdinary.NeedsRollback(losses) {
+		r.warnAll([]string{fmt.Sprintf("these votes set no floor and bar no keys, so numbers may repeat, and revoked keys "+
+			"may work again. To mend that, everybody finishes, leaves the replica stopped, and seals once more. One "+
+			"organisation begins with:\n  %s recover seal --rollback now%s >NAME.vote", r.names.Self, r.here)})
 	}
 }
 

@@ -97,6 +97,17 @@ func (p recordPlaces) names() (names []string) {
 	return slices.Compact(names)
 }
 
+// lastRollbackUS returns the time of the last rollback that the replica has finished in any cluster, or 0.
+func (p recordPlaces) lastRollbackUS() (last int64) {
+	for _, name := range p.names() {
+		for _, dir := range p.readable() {
+			found, _ := readRecord(filepath.Join(dir, name)) // loadRecord and spread report damage.
+			last = max(last, found.RollbackUS)
+		}
+	}
+	return last
+}
+
 // recordNotSpread is the warning for an error of spread.
 const recordNotSpread = "cannot update every copy of the record of this replica's votes; " +
 	"keep the files voted-* on a disk for as long as its key, and delete any that is damaged"

@@ -23,6 +23,7 @@ type plan struct {
 	Epoch       uint64
 	// Settings encodes the agreed values, and those addresses that the cluster has recorded or the operators have set.
 	Settings string
+	rollbackPlan
 }
 
 // restores reports whether the plan is for a restore, as opposed to a seal.
@@ -59,7 +60,7 @@ func (e *edits) define(fs *pflag.FlagSet) {
 		"admin-key":   "replace an administrator's public key, given as `OLD,NEW`",
 		"replica-key": "set a replica's public key, given as `INDEX=KEY`",
 		"address":     "move or add a replica, given as `INDEX=HOST:PORT[,PEERPORT]`",
-		"remove":      "remove an organisation with all that it holds, or one replica, given as `NAME|INDEX`",
+		"remove":      "remove an organisation with all that it holds, a replica or an administrator, given as `NAME|INDEX|KEY`",
 	}
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		fs.Func(name, flags[name]+"; may be repeated", func(arg string) error {
@@ -126,6 +127,10 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		return c.SetAgreed("admins", strings.ReplaceAll(strings.Join(c.Admins, ","), pair.Admins[0], pair.Admins[1]))
 	}
 
+	if key, err := crypto.ParsePublicKey(arg); err == nil && flag == "remove" {
+		return removeAdmin(c, crypto.FormatPublicKey(key))
+	}
+
 	i, err := strconv.Atoi(name)
 	if err != nil && flag == "remove" {
 		return removeOrganisation(c, arg)
@@ -165,6 +170,18 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		e.moved = append(e.moved, i)
 		return err
 	}
+	return nil
+}
+
+// removeAdmin removes one administrator, and leaves the rest of its organisation.
+func removeAdmin(c *config.Config, key string) error {
+	admins := rules.Without(c.Admins, []string{key})
+	if len(admins) == len(c.Admins) || len(admins) == 0 {
+		return fmt.Errorf("%s must be one of the administrators %v, but not the last one", key, c.Admins)
+	}
+	c.AdminQuorum = min(c.AdminQuorum, founding.FitQuorum(c, admins))
+	c.Admins = admins
+	c.Organisations = founding.Owners(c).String()
 	return nil
 }
 

@@ -32,6 +32,8 @@ type recordFile struct {
 	Finished uint64 `json:"finished,omitempty"`
 	First    uint64 `json:"first,omitempty"`
 	Log      []byte `json:"log,omitempty"`
+
+	RollbackUS int64 `json:"rollback_us,omitempty"`
 }
 
 const recordNote = "This file keeps the replica's key from signing two first states for one epoch. Do not delete it."
@@ -100,6 +102,7 @@ func readRecord(path string) (v offline.VoteRecord, err error) {
 	v.State = crypto.Digest(state)
 	v.Finished = f.Finished
 	v.First = f.First
+	v.RollbackUS = f.RollbackUS
 	return v, nil
 }
 
@@ -119,6 +122,7 @@ func (r *record) add(epoch uint64, state crypto.Digest) error {
 // finish makes it durable that the host finishes with won, and from now on answers for the log keep.
 func (r *record) finish(won *ballot, keep *offline.Tail) error {
 	r.Finish(won.plan.Epoch, won.state.State, won.state.N, keep)
+	r.RollbackUS = max(r.RollbackUS, won.plan.TimeUS)
 	return r.save()
 }
 
@@ -145,7 +149,7 @@ func (r *record) save() error {
 }
 
 func encodeRecord(v *offline.VoteRecord) []byte {
-	f := recordFile{Note: recordNote, Epoch: v.Epoch, State: hex.EncodeToString(v.State[:])}
+	f := recordFile{Note: recordNote, Epoch: v.Epoch, State: hex.EncodeToString(v.State[:]), RollbackUS: v.RollbackUS}
 	if v.Log != nil {
 		f.Finished = v.Finished
 		f.First = v.First

@@ -10,17 +10,17 @@ import (
 // Package offline warns if a recovery outlasts the retention of idempotency keys, and names the setting that keeps
 // them. This file adds the command that applies the setting, which depends on how far the recovery has got.
 
-// adviseVoteForKeys prints the vote that would keep the keys in s, in place of this host's vote for an epoch. It names
+// adviseVoteForKeys prints the vote that would keep the keys in s, in place of this host's vote for a plan. It names
 // the next epoch, so that hosts which have not voted yet match those which have.
-func (r *recovery) adviseVoteForKeys(s *offline.Sealed, epoch uint64) {
+func (r *recovery) adviseVoteForKeys(s *offline.Sealed, p plan) {
 	expiry := offline.ExpiryOf(s)
 	if expiry.Raise == 0 {
 		return
 	}
 
 	fmt.Fprintf(r.stderr, "To keep the idempotency keys, agree on that setting with the others, and vote again:\n"+
-		"  %s %s --epoch %d%s --set %s%s >NAME.vote\n",
-		r.names.Self, r.command, epoch+1, r.words, expiry.Setting(), r.here)
+		"  %s %s --epoch %d%s%s --set %s%s >NAME.vote\n",
+		r.names.Self, r.command, p.Epoch+1, r.words, p.flags(), expiry.Setting(), r.here)
 }
 
 // warnOfLapsedKeys warns if the state that this host has just put in place has outlasted a retention.

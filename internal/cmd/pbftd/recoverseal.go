@@ -43,11 +43,16 @@ been answered. If it cannot, seal names their requests, and needs --accept-loss.
 A host that has lost its data names a copy of a survivor's as DIR. seal verifies the copy
 as far as it can, and says what you still have to trust.
 
+A seal that may lose answered writes is a rollback, as that of a copy always is. It sets
+a floor for numbers, voids the open proposals, and stops if a key that this host knows to
+be revoked would come back. All hosts must then vote with the same --rollback.
+
 Voting again is safe, because a different vote takes a higher epoch.`,
 		Args: cli.Args(0, 1, "at most one directory"),
 	}
 	defineSealFlags(cmd, &o)
 	defineAcceptLoss(cmd, &r.acceptLoss)
+	r.defineRollback(cmd.Flags(), "vote for a rollback with this `TIME`, which the first voter gives as now")
 	return r.bindVoting(cmd, func(args []string) (err error) {
 		o.Dir = append(args, r.live)[0]
 		if len(args) == 0 || offline.SameDirectory(o.Dir, r.live) {
@@ -179,6 +184,10 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		return refuseLoss(s)
 	}
 
+	if err := r.reviewSeal(b, s, o.Dir); err != nil {
+		return errors.Join(r.refuseRevivals(err), os.RemoveAll(s.Dir))
+	}
+
 	r.noteOwnFlags(o, b.reach.origin)
 	commands := r.commandsForOthers(o, b.reach.origin)
 	proofs, _ := storage.ReadProofs(o.Dir) // Without them, the report shows the addresses that this host loses.
@@ -187,6 +196,27 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		return err
 	}
 	return r.emitSealed(s)
+}
+
+// reviewSeal compares a rollback with what this host knows. dir holds the data that it has sealed.
+func (r *recovery) reviewSeal(b *ballot, s *offline.Sealed, dir string) error {
+	outcome := offline.OutcomeOf(s)
+	if outcome == nil {
+		return nil
+	}
+
+	// The batches that the seal drops from a copy may hold revocations too.
+	v := r.evidence(b.next, r.own)
+	if dropsBatches(s) && !offline.SameDirectory(dir, r.live) {
+		v.Found = append(v.Found, dir)
+	}
+
+	warnings, err := v.Review(outcome)
+	r.warnAll(warnings)
+	for _, warning := range warnings {
+		s.Warnings += "warning: " + warning + "\n"
+	}
+	return err
 }
 
 // buildState seals the data in o.Dir into the staging directory, and adds the plan and the tail to b.
@@ -218,9 +248,21 @@ func (r *recovery) buildState(o offline.SealOptions, b *ballot) (*offline.Sealed
 		return r.chooseEpoch(r.own.ClusterID, end, draft.CheckpointInterval)
 	}
 
-	s, tail, err := offline.Sealing{SealOptions: o, Live: r.live, ChooseEpoch: choose, AcceptLoss: r.acceptLoss}.Seal()
+	// Only a rollback bars keys, or looks at later records.
+	planned := newRollbackPlan(cmp.Or(r.at, r.proposeTime(r.own.ClusterID)), r.bar)
+	if !r.at.IsZero() || len(r.bar)+len(r.newer) > 0 {
+		o.Rollback = planned.time()
+	}
+
+	s, tail, err := offline.Sealing{
+		SealOptions: o, Live: r.live, ChooseEpoch: choose, AcceptLoss: r.acceptLoss,
+		Proposal: planned.time(), Bar: planned.barred(),
+	}.Seal()
 	if err != nil {
 		return nil, err
+	}
+	if offline.OutcomeOf(s) != nil {
+		b.plan.rollbackPlan = planned
 	}
 
 	// A copy proves no commit before the epoch's first checkpoint, but the host's own log may show that it has begun.
@@ -270,10 +312,7 @@ func (r *recovery) compareWithOwnLog(dir string, b *ballot, s *offline.Sealed) b
 
 // warnOfOverlap adds a warning to s if a quorum of next need not share a correct host with a quorum of the old voters.
 func (r *recovery) warnOfOverlap(next *config.Config, s *offline.Sealed) {
-	old := r.held.Voters
-	if len(old) == 0 {
-		old = setup.Members(r.own, nil)
-	}
+	old := r.oldVoters()
 	members := setup.Members(next, nil)
 	added := len(slices.DeleteFunc(slices.Clone(members), func(i int) bool { return slices.Contains(old, i) }))
 	shared := protocol.Quorum(len(members)) - added - (len(old) - protocol.Quorum(len(old)))
@@ -318,6 +357,7 @@ func (r *recovery) noteOwnFlags(o offline.SealOptions, from origin) {
 	if r.acceptLoss {
 		r.command += " --accept-loss"
 	}
+	r.command += r.ownFlags()
 }
 
 // commandsForOthers returns the commands with which the other hosts can vote for the same state as this one.

@@ -27,15 +27,21 @@ func (b *ballot) statement(content []byte) []byte {
 	return crypto.AppendBytes(crypto.AppendString(b.reach.encode(), b.vote), content)
 }
 
-// readTail verifies the encoded tail that came with a ballot, and adds it to the ballot.
-func (b *ballot) readTail(data []byte) error {
+// readSigned verifies a block that follows the first two, and returns its content.
+func (b *ballot) readSigned(tag crypto.Tag, data []byte) ([]byte, error) {
 	in := crypto.NewReader(data)
 	content := in.Bytes()
 	signature := in.Bytes()
 	if err := in.Done(); err != nil {
-		return err
+		return nil, err
 	}
-	if err := crypto.Verify(b.key, b.plan.Cluster, tagTail, b.statement(content), signature); err != nil {
+	return content, crypto.Verify(b.key, b.plan.Cluster, tag, b.statement(content), signature)
+}
+
+// readTail verifies the encoded tail that came with a ballot, and adds it to the ballot.
+func (b *ballot) readTail(data []byte) error {
+	content, err := b.readSigned(tagTail, data)
+	if err != nil {
 		return err
 	}
 

@@ -18,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
@@ -59,6 +60,11 @@ type pending struct {
 	// Releases up to 0.7 do not write these either.
 	Command      string // Command repeats, for a shell, the command that has voted, without Words.
 	AcceptedLoss bool   // AcceptedLoss is set if the operator has given up what the state lacks of this host's logs.
+
+	// Releases up to 0.11 know no rollbacks.
+	KnowsRollbacks bool
+	Rollback       []byte   // Rollback is nil unless the vote is for one.
+	Kept           []string // Kept holds the keys that the operator has chosen to let come back.
 }
 
 // command returns the command that has voted, without the flags in Words.
@@ -76,6 +82,7 @@ func (r *recovery) pendingVote() *ballot {
 
 	_ = mine.readReach(voted.Reach) // Without it, the reach stays unknown.
 	_ = mine.readTail(voted.Tail)
+	_ = mine.readRollback(voted.Rollback)
 	mine.pending = voted
 	return mine
 }
@@ -88,6 +95,9 @@ func (p pending) text() string {
 	}
 	if p.Tail != nil {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: tailType, Bytes: p.Tail})...)
+	}
+	if p.Rollback != nil {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: rollbackType, Bytes: p.Rollback})...)
 	}
 	return string(text)
 }
@@ -109,17 +119,24 @@ func readVote(blocks []keys.Block, own *config.Config) (*ballot, error) {
 	}{
 		{blockType: reachType, read: b.readReach},
 		{blockType: tailType, read: b.readTail},
+		{blockType: rollbackType, read: b.readRollback},
 	}
-	for i, block := range blocks[1:] {
-		if i == len(parts) || block.Type != parts[i].blockType {
-			break
+	rest := blocks[1:]
+	for _, part := range parts {
+		if len(rest) == 0 || rest[0].Type != part.blockType {
+			if part.blockType == reachType { // The signatures of the other parts cover it.
+				break
+			}
+			continue
 		}
-		if data, err = block.Bytes(); err != nil {
+
+		if data, err = rest[0].Bytes(); err != nil {
 			return nil, err
 		}
-		if err := parts[i].read(data); err != nil {
+		if err := part.read(data); err != nil {
 			return nil, err
 		}
+		rest = rest[1:]
 	}
 	return b, nil
 }
@@ -197,6 +214,10 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 		}
 	}
 	r.compareWithFile(next, s)
+	if p.rollsBack() {
+		r.reportRollback(r.stderr, offline.OutcomeOf(s), r.config)
+		r.warnAll(checkBars(p, next))
+	}
 
 	b.vote = s.Vote
 	voted := pending{
@@ -207,6 +228,12 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 		Words:        r.words,
 		Command:      r.command,
 		AcceptedLoss: b.pending.AcceptedLoss,
+
+		KnowsRollbacks: true,
+		Kept:           r.chosenKeys(next),
+	}
+	if p.rollsBack() {
+		voted.Rollback = b.signRollback(signer)
 	}
 	if b.tail != nil {
 		voted.Tail = b.signTail(signer)
@@ -226,26 +253,49 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 		return err
 	}
 
-	r.adviseVoteForKeys(s, p.Epoch)
+	r.adviseVoteForKeys(s, p)
 	fmt.Fprintf(r.stderr, "the new state is in %s, and \"recover finish\" will move it to %s\n", r.staged, r.live)
 	fmt.Fprintf(r.stderr, `replica %d votes to begin epoch %d at batch %d with state %s
 
 If you agree with all of the above, send the vote on standard output to every other organisation.
 `, r.Index, p.Epoch, s.N, s.State.Hex())
-	words := r.words
-	if r.raised {
-		words = fmt.Sprintf(" --epoch %d%s", p.Epoch, words)
-	}
-	for i, who := range []string{"Those that have not voted yet run:", "Those that lost their data run:"}[:len(commands)] {
-		fmt.Fprintf(r.stderr, "%-35s %s %s%s >NAME.vote\n", who, r.names.Self, commands[i], words)
-	}
-	fmt.Fprintf(r.stderr, "Once you have their votes, run:     %s recover finish%s *.vote\n", r.names.Self, r.here)
-	if b.tail != nil {
-		fmt.Fprintln(r.stderr, `COPY is a copy of a survivor's data directory. If their states differ, "finish" says whose.`)
-	}
+	r.adviseOthers(b, commands)
+
 	s.Vote = voted.text()
 	_, err := io.WriteString(r.stdout, s.Vote)
 	return err
+}
+
+// adviseOthers prints the commands with which the recovery goes on.
+func (r *recovery) adviseOthers(b *ballot, commands []string) {
+	words := r.words
+	if r.raised {
+		words = fmt.Sprintf(" --epoch %d%s", b.plan.Epoch, words)
+	}
+	say := func(who, command, rollback string) {
+		fmt.Fprintf(r.stderr, "%-35s %s %s%s%s >NAME.vote\n", who, r.names.Self, command, words, rollback)
+	}
+
+	rollback := b.plan.flags()
+	if drawn, ok := timeInID(b.plan.Cluster); ok && b.plan.restores() && drawn.Equal(b.plan.time()) {
+		rollback = repeatFlag("bar-key", b.plan.barred())
+	}
+	say("Those that have not voted yet run:", commands[0], rollback)
+
+	// A vote for a copy is always for a rollback, and such votes match only if they have the same time.
+	if len(commands) > 1 {
+		rollback = cmp.Or(rollback, newRollbackPlan(present(), nil).flags())
+		say("Those that lost their data run:", commands[1], rollback)
+	}
+	fmt.Fprintf(r.stderr, "Once you have their votes, run:     %s recover finish%s *.vote\n", r.names.Self, r.here)
+
+	if b.tail != nil {
+		fmt.Fprintln(r.stderr, `COPY is a copy of a survivor's data directory. If their states differ, "finish" says whose.`)
+	}
+	if len(commands) > 1 && !b.plan.rollsBack() {
+		fmt.Fprintf(r.stderr, "If fewer than %d replicas have their data, the survivors must vote with%s too.\n",
+			protocol.Quorum(r.voters()), rollback)
+	}
 }
 
 // compareWithFile adds to the report s how next differs from this host's file. Borrowed data could hide a change

@@ -2,6 +2,7 @@ package pbftd
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -35,11 +37,11 @@ type restoration struct {
 	from    string
 	hosts   []string
 	bases   []string
-	newer   []string
 	history bool
-	changes []config.Value // changes holds the agreed values that a whole cluster gets in place of the backup's.
+	changes []config.Value // changes holds the edits that a whole cluster gets, as in edits.list.
 	dryRun  bool
 	fill    func(statemachine.State) error // fill replaces the backup in an import.
+	rollbackFlags
 }
 
 func (r *restoration) defineSources(cmd *cobra.Command) {
@@ -47,9 +49,7 @@ func (r *restoration) defineSources(cmd *cobra.Command) {
 	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
 	fs.StringSliceVar(&r.bases, "base", nil, "the earlier backups `FILE,…` that an increment builds on, in any order")
 	fs.BoolVar(&r.history, "history", true, "restore the history, if the backup has it")
-	fs.StringSliceVar(&r.newer, "newer", nil,
-		"list what is dropped or undone, according to these later `RECORD,…`: "+
-			"data directories, backups or the output of \"pbft audit --json\"")
+	r.defineRollback(fs, "the `TIME` from which the floor is derived, or now (default: that in --id)")
 }
 
 // An openBackup is a backup whose header has been verified.
@@ -60,6 +60,10 @@ type openBackup struct {
 	app   statemachine.StateMachine // app must accept the restored state, unless it is nil.
 	head  *backup.Reader            // head has read only the header.
 	whole io.Reader                 // whole reads the backup from its first byte.
+
+	// An import leaves these empty.
+	plan     rollbackPlan
+	evidence offline.Evidence
 }
 
 // withBackup verifies the header of the backup, prints what the user should know before relying on
@@ -110,10 +114,11 @@ func (b *openBackup) restore(next *config.Config, keys map[int]string) (*offline
 	if app, err := apps.Builtin.Find(next.StateMachine); err == nil && changesApp {
 		b.app = app.New() // An import or a conversion is always for a built-in application.
 	}
-	done, err := offline.Restore(offline.RestoreOptions{
+	o := offline.RestoreOptions{
 		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
-		Fill: b.args.fill, Newer: b.args.newer, StateMachine: b.app,
-	})
+		Fill: b.args.fill, Rollback: b.plan.time(), Bar: b.plan.barred(), StateMachine: b.app,
+	}
+	done, err := offline.Restoring{RestoreOptions: o, Evidence: b.evidence}.Restore()
 	if err != nil {
 		return nil, b.explain(err)
 	}
@@ -130,7 +135,8 @@ func (b *openBackup) explain(err error) error {
 
 // restoreCluster creates all the files of a new cluster in dir.
 func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) error {
-	r.consultOldData(b)
+	b.plan = newRollbackPlan(cmp.Or(r.at, present()), r.bar)
+	b.evidence = r.evidenceIn(dataDirs(b.from), b.from)
 	if r.dryRun {
 		return p.rehearseCluster(r, b, dir)
 	}
@@ -157,12 +163,8 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 		fmt.Fprintf(p.stdout, "\nThe data needs passwords, which no backup holds. Copy the old cluster's %s into %s.\n",
 			users.ImportedFile, escape.ShellWord(dir))
 	}
-	if next.StateMachine == "etcd" {
-		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
-		fmt.Fprintf(p.stdout, "\nThe revision has gone back, so etcd's clients would miss changes. Before any proxy starts, "+
-			"run the replicas\n(on this machine: %s --all -c %s), and then:\n  %s -c %[2]s bump-revision 1000000000\n",
-			p.names.Self, file, p.names.Other)
-	}
+	fmt.Fprintln(p.stdout)
+	p.reportRollback(p.stdout, offline.OutcomeOf(done.Replicas[0]), filepath.Join(dir, defaultConfig))
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s is the key of an additional administrator, %s.\n", adminKey, next.Admins[0])
 	}
@@ -175,21 +177,14 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	return p.emitRestored(r, b, done, new(clusterAsJSON(filepath.Join(dir, defaultConfig), next)))
 }
 
-// consultOldData adds the old cluster's furthest data directory on this machine to the newer records, if there is one
-// that is intact, not in use, and ahead of the backup.
-func (r *restoration) consultOldData(b *openBackup) {
-	furthest := ""
-	last := b.head.Header.State.N
-	for i := range b.from.Nodes {
-		dir, _ := b.from.LocateData(i) // Examine fails for an invalid path.
-		if x, err := offline.Examine(dir, io.Discard); err == nil && x.Cluster == b.from.ClusterID && x.Committed > last {
-			furthest = dir
-			last = x.Committed
+// dataDirs returns the directories in which the replicas of a configuration would have their data on this machine.
+func dataDirs(c *config.Config) (dirs []string) {
+	for i := range c.Nodes {
+		if dir, err := c.LocateData(i); err == nil {
+			dirs = append(dirs, dir)
 		}
 	}
-	if furthest != "" && !slices.Contains(r.newer, furthest) {
-		r.newer = append(r.newer, furthest)
-	}
+	return dirs
 }
 
 // laterAnswersDropped follows the description of a backup that is being restored.
@@ -251,8 +246,8 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
 
 	for _, v := range r.changes {
-		if err := setAgreed(next, v.Name, v.Value); err != nil {
-			return nil, cli.Misused(fmt.Errorf("--set: %w", err))
+		if err := new(edits).edit(next, v.Name, v.Value); err != nil {
+			return nil, cli.Misused(fmt.Errorf("--%s: %w", v.Name, err))
 		}
 	}
 	return next, nil
@@ -262,7 +257,11 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 func (r *restoration) describeSettings(b *openBackup) string {
 	text := b.head.Header.DescribeSettings()
 	for _, v := range r.changes {
-		text += fmt.Sprintf("\nThe flag --set changes %s to %s.\n", v.Name, v.Value)
+		if name, value, _ := strings.Cut(v.Value, "="); v.Name == "set" {
+			text += fmt.Sprintf("\nThe flag --set changes %s to %s.\n", name, value)
+		} else {
+			text += fmt.Sprintf("\nThe flag --%s %s changes the administrators.\n", v.Name, v.Value)
+		}
 	}
 	return text
 }
