@@ -308,9 +308,13 @@ func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error 
 		func(name string) bool { return !flags.Changed(name) })
 	for _, edit := range r.list {
 		_, notKey := crypto.ParsePublicKey(edit.Value)
-		if edit.Name == "set" || edit.Name == "admin-key" || (edit.Name == "remove" && notKey == nil) {
-			r.changes = append(r.changes, edit)
-		} else {
+		switch {
+		case edit.Name == "set":
+			name, value, _ := strings.Cut(edit.Value, "=")
+			r.changes = append(r.changes, config.Value{Name: name, Value: value})
+		case edit.Name == "admin-key" || (edit.Name == "remove" && notKey == nil):
+			r.adminEdits = append(r.adminEdits, edit)
+		default:
 			given = append(given, edit.Name)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -38,10 +37,12 @@ type restoration struct {
 	hosts   []string
 	bases   []string
 	history bool
-	changes []config.Value // changes holds the edits that a whole cluster gets, as in edits.list.
+	changes []config.Value // changes holds the agreed values that a whole cluster gets in place of the backup's.
 	dryRun  bool
 	fill    func(statemachine.State) error // fill replaces the backup in an import.
+
 	rollbackFlags
+	adminEdits []config.Value // adminEdits holds the flags that replace or remove administrators of a whole cluster.
 }
 
 func (r *restoration) defineSources(cmd *cobra.Command) {
@@ -212,6 +213,12 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 		return nil, b.explain(fmt.Errorf("cannot read its settings: %w", err))
 	}
 	next = founding.Final(next)
+	for _, v := range r.adminEdits {
+		if err := new(edits).edit(next, v.Name, v.Value); err != nil {
+			return nil, cli.Misused(fmt.Errorf("--%s: %w", v.Name, err))
+		}
+	}
+
 	hosts := r.hosts
 	if hosts == nil {
 		hosts = slices.Repeat([]string{"localhost"}, next.NumReplicas())
@@ -246,8 +253,8 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
 
 	for _, v := range r.changes {
-		if err := new(edits).edit(next, v.Name, v.Value); err != nil {
-			return nil, cli.Misused(fmt.Errorf("--%s: %w", v.Name, err))
+		if err := setAgreed(next, v.Name, v.Value); err != nil {
+			return nil, cli.Misused(fmt.Errorf("--set: %w", err))
 		}
 	}
 	return next, nil
@@ -257,11 +264,7 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 func (r *restoration) describeSettings(b *openBackup) string {
 	text := b.head.Header.DescribeSettings()
 	for _, v := range r.changes {
-		if name, value, _ := strings.Cut(v.Value, "="); v.Name == "set" {
-			text += fmt.Sprintf("\nThe flag --set changes %s to %s.\n", name, value)
-		} else {
-			text += fmt.Sprintf("\nThe flag --%s %s changes the administrators.\n", v.Name, v.Value)
-		}
+		text += fmt.Sprintf("\nThe flag --set changes %s to %s.\n", v.Name, v.Value)
 	}
 	return text
 }

@@ -15,8 +15,9 @@ const maxRounds = 6
 type rescue struct {
 	*model
 	world
-	liar    *Vote
-	sources [correct]int // sources holds the host whose data each has last voted for.
+	liar     *Vote
+	sources  [correct]int // sources holds the host whose data each has last voted for.
+	rollback bool         // rollback is set if the operators have agreed to vote for one.
 }
 
 // liars returns the votes with which the liar tries to keep the others from finishing.
@@ -64,6 +65,7 @@ func (r *rescue) survivors() (hosts []int) {
 
 // voteAsTheManualSays votes for the host's own data, or else for the first survivor's copy that the command accepts.
 func (r *rescue) voteAsTheManualSays(i int) {
+	r.rollback = r.rollback || len(r.survivors()) < correct
 	for _, lender := range append([]int{i}, r.survivors()...) {
 		if r.hosts[lender].disk.exists && r.vote(i, lender, 0, false) {
 			return
@@ -74,7 +76,9 @@ func (r *rescue) voteAsTheManualSays(i int) {
 func (r *rescue) vote(i, lender int, epoch uint64, acceptLoss bool) bool {
 	from := input{disk: r.hosts[lender].disk, lent: lender != i}
 	r.sources[i] = lender
-	return r.seal(&r.hosts[i], sealRequest{from: from, interval: usualInterval, epoch: epoch, acceptLoss: acceptLoss})
+	return r.seal(&r.hosts[i], sealRequest{
+		from: from, interval: usualInterval, epoch: epoch, acceptLoss: acceptLoss, rollback: r.rollback,
+	})
 }
 
 // finishAll lets each host finish if it can, and returns the first refusal.
@@ -100,7 +104,7 @@ func (r *rescue) finishAll() (refusal Ruling, refused bool) {
 			continue
 		}
 
-		ruling := r.decide(h, i, votes, won, false)
+		ruling := r.decide(h, i, finishRequest{votes: votes, won: won, state: agreed})
 		if won != nil && !h.mayEnter(agreed) { // The command says that everybody must vote again.
 			ruling = Ruling{Remedy: Agree}
 		}
@@ -116,9 +120,11 @@ func (r *rescue) finishAll() (refusal Ruling, refused bool) {
 
 func (r *rescue) obey(advice Ruling) {
 	switch advice.Remedy {
-	case Raise, Agree:
+	case Raise, Agree, RollBack:
+		wantsRollback := func(h host) bool { return h.pending.exists() && h.pending.state.rollsBack() }
+		r.rollback = advice.Remedy == RollBack || slices.ContainsFunc(r.hosts[:], wantsRollback)
 		for i, h := range r.hosts {
-			repeats := advice.Remedy == Agree || h.pending.state.epoch < advice.Epoch
+			repeats := advice.Remedy != Raise || h.pending.state.epoch < advice.Epoch
 			if repeats && (!r.hosts[r.sources[i]].disk.exists || !r.vote(i, r.sources[i], advice.Epoch, h.waived.exists)) {
 				r.hosts[i].pending = ballot{}
 			}
@@ -139,6 +145,7 @@ func (r *rescue) restart(epoch uint64) bool {
 		return false
 	}
 
+	r.rollback = false
 	log := r.changeView(hosts)[0]
 	log.committed = len(log.batches)
 	for _, i := range hosts {
@@ -158,6 +165,7 @@ func (r *rescue) borrow(advice Ruling) {
 		lenders = append([]int{v.Replica}, lenders...)
 	}
 
+	r.rollback = true
 	refusals := func(lender int) (count int) {
 		trial := *r
 		for i := range correct {

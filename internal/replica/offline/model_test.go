@@ -27,6 +27,8 @@ const (
 	believesCopies                    // Rule 2: it believes the commits, the view and the epoch in a copy.
 	keepsLentHistory                  // Rule 3: it installs the history in a copy.
 	believesOwners                    // Rule 3: it takes a copy with its own index for its own data.
+	trustsCopies                      // Rule 4: it votes for a copy without a rollback.
+	losesQuietly                      // Rule 4: it finishes with a loss although the seal is no rollback.
 
 	release07 = forgetsVotes | neverSkips | forgetsLog | believesCopies | keepsLentHistory | believesOwners
 )
@@ -36,6 +38,7 @@ const (
 	twoFirstStates = "an epoch has two certified first states"
 	overtaken      = "abandoned votes certify a batch ahead of a running cluster"
 	lostWrite      = "an answered write is lost"
+	lostQuietly    = "an answered write is lost without a rollback"
 	forgedHistory  = "a correct host vouches for a forged history"
 	epochsUsedUp   = "the liar has used up the epochs"
 	deadEnd        = "the advice does not lead to a running cluster"
@@ -44,6 +47,7 @@ const (
 type model struct {
 	flaws         flaw
 	detectsCopies bool
+	acceptsLoss   bool     // acceptsLoss is set if the operators add --accept-loss, as in model_rollback_test.go.
 	wanted        []string // The search ends once it has found all of these faults, or any fault if there are none.
 
 	story  []func() string
@@ -216,11 +220,21 @@ func (m *model) attempt(number int) step {
 		}
 
 		for _, from := range ordered {
-			for _, interval := range []uint64{usualInterval, raisedInterval} {
-				m.voteTogether(w, number, sealRequest{from: from, interval: interval}, next)
+			for _, r := range m.requests() {
+				r.from = from
+				m.voteTogether(w, number, r, next)
 			}
 		}
 	}
+}
+
+// requests returns the flags with which the hosts may vote.
+func (m *model) requests() []sealRequest {
+	usual := []sealRequest{{interval: usualInterval}, {interval: usualInterval, rollback: true}}
+	if m.acceptsLoss {
+		return usual
+	}
+	return append(usual, sealRequest{interval: raisedInterval}, sealRequest{interval: raisedInterval, rollback: true})
 }
 
 // voteTogether lets each set of hosts vote, without --epoch, with the one that makes their votes match, and at first
@@ -231,6 +245,7 @@ func (m *model) voteTogether(w world, number int, r sealRequest, next func(world
 		own := r
 		own.epoch = epoch
 		own.from.lent = r.from.lent || r.from.disk != h.disk
+		own.acceptLoss = m.acceptsLoss && own.from.lent
 		return h, m.seal(&h, own)
 	}
 
@@ -247,12 +262,18 @@ func (m *model) voteTogether(w world, number int, r sealRequest, next func(world
 			continue
 		}
 
+		// Unless a loss may be accepted, the hosts ask for a rollback just if one of them needs a copy.
+		borrows := slices.ContainsFunc(voters, func(i int) bool { return !plain[i].pending.own })
+		if !m.acceptsLoss && r.rollback != borrows {
+			continue
+		}
+
 		var highest uint64
 		for _, i := range voters {
 			highest = max(highest, plain[i].voted.Epoch)
 		}
 		epochs := []uint64{0, highest}
-		if number == 0 && !r.from.lent && r.interval == usualInterval {
+		if number == 0 && !m.acceptsLoss && !r.from.lent && r.interval == usualInterval {
 			epochs = append(epochs, arbitraryEpoch)
 		}
 
@@ -266,8 +287,8 @@ func (m *model) voteTogether(w world, number int, r sealRequest, next func(world
 				after.cast[i][number] = after.hosts[i].pending
 			}
 			next(after, func() string {
-				return fmt.Sprintf("hosts %v vote for %s (from the liar: %t) with interval %d and --epoch %d",
-					voters, describeDisk(r.from.disk), r.from.altered, r.interval, epoch)
+				return fmt.Sprintf("hosts %v vote for %s (from the liar: %t) with interval %d, --epoch %d and --rollback %t",
+					voters, describeDisk(r.from.disk), r.from.altered, r.interval, epoch, r.rollback)
 			})
 		}
 	}
@@ -324,7 +345,11 @@ func (m *model) finishes(w world, next func(world, func() string)) {
 			if m.flaws&finishesBelow != 0 {
 				asked.voted.Epoch = 0
 			}
-			if ruling := m.decide(&asked, i, won, won, true); ruling.Remedy == Finish && h.mayEnter(s) {
+			r := finishRequest{votes: won, won: won, state: s, fetch: true}
+			if m.acceptsLoss && !w.planLoss(i, &r) {
+				continue
+			}
+			if ruling := m.decide(&asked, i, r); ruling.Remedy == Finish && h.mayEnter(s) {
 				finished := h
 				finished.install(s, ruling.Keep)
 				options[i] = append(options[i], finished)
@@ -347,7 +372,12 @@ func (m *model) finishes(w world, next func(world, func() string)) {
 
 // mishaps is the step between the attempts. Disks are lost, or hosts that share a configuration run with the liar.
 func (m *model) mishaps(w world, next func(world, func() string)) {
-	next(w, func() string { return "nothing happens" })
+	loseDisks(w, next)
+	runAgain(w, next)
+}
+
+func loseDisks(w world, next func(world, func() string)) {
+	next(w, func() string { return "no disk is lost" })
 
 	for _, hosts := range subsets(1)[:6] {
 		after := w
@@ -357,9 +387,14 @@ func (m *model) mishaps(w world, next func(world, func() string)) {
 			h.disk = disk{}
 			h.pending = ballot{}
 			h.holds = ""
+			h.forgot = true
 		}
 		next(after, func() string { return fmt.Sprintf("hosts %v lose their disks", hosts) })
 	}
+}
+
+func runAgain(w world, next func(world, func() string)) {
+	next(w, func() string { return "the cluster does not run" })
 
 	for _, hosts := range subsets(needed) {
 		if slices.ContainsFunc(hosts, func(i int) bool { return w.hosts[i].config != w.hosts[hosts[0]].config }) {
@@ -368,6 +403,7 @@ func (m *model) mishaps(w world, next func(world, func() string)) {
 		for _, log := range w.changeView(hosts) {
 			for _, logs := range continuations(log) {
 				after := w
+				after.ranUnder = log.base.epoch
 				for k, i := range hosts {
 					after.adopt(i, logs[k])
 				}
@@ -433,8 +469,11 @@ func (m *model) check(w *world) {
 		if runs && slices.ContainsFunc(states, func(s outset) bool { return w.overtakes(s, members) }) {
 			m.report(overtaken)
 		}
-		if w.losesWrite(h, runs) {
+		if !m.acceptsLoss && w.losesWrite(h, runs) {
 			m.report(lostWrite)
+		}
+		if m.acceptsLoss && runs && w.losesQuietly(h.config) {
+			m.report(lostQuietly)
 		}
 	}
 }

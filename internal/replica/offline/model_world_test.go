@@ -29,17 +29,29 @@ type outset struct {
 	epoch    uint64
 	interval uint64
 	batches  string
+	floor    uint64 // floor is the epoch of the last rollback in the state, or 0.
+}
+
+func (s outset) rollsBack() bool { return s.floor == s.epoch }
+
+// changes describes the plan, apart from its epoch. All hosts are taken to give a rollback the same time.
+func (s outset) changes() string {
+	if s.rollsBack() {
+		return string(rune(s.interval)) + "!"
+	}
+	return string(rune(s.interval))
 }
 
 func (s outset) id() string {
-	return string(rune(s.interval)) + s.batches + "/" + strconv.FormatUint(s.epoch, 10)
+	return string(rune(s.interval)) + string(rune(s.floor)) + s.batches + "/" + strconv.FormatUint(s.epoch, 10)
 }
 
 // digest need only tell the states of one epoch apart.
 func (s outset) digest() (d crypto.Digest) {
 	d[0] = byte(s.interval)
 	d[1] = byte(len(s.batches))
-	copy(d[2:], s.batches)
+	d[2] = byte(s.floor)
+	copy(d[3:], s.batches)
 	return d
 }
 
@@ -123,7 +135,7 @@ func (b ballot) exists() bool { return b.state.epoch > 0 }
 
 func (b ballot) vote(replica int) *Vote {
 	return &Vote{
-		Replica: replica, Epoch: b.state.epoch, State: b.state.id(), Changes: string(rune(b.state.interval)),
+		Replica: replica, Epoch: b.state.epoch, State: b.state.id(), Changes: b.state.changes(),
 		Own: b.own, Log: b.log.tail(), Executed: uint64(b.executed), Reaches: uint64(b.executed),
 	}
 }
@@ -135,6 +147,7 @@ type host struct {
 	pending ballot
 	waived  disk   // waived is its disk at the time of a pending vote with --accept-loss.
 	holds   string // holds lists the requests that it has accepted, unless it has lost its disk since.
+	forgot  bool   // forgot is set if it has lost its disk, and has not put a state in its place.
 
 	// These are its record. The log is kept apart from the other fields, so that hosts can be compared.
 	voted VoteRecord
@@ -179,6 +192,7 @@ type world struct {
 	hosts    [correct]host
 	cast     [correct][2]ballot // cast holds the votes of both attempts, which stay valid for ever.
 	answered string             // answered lists the requests whose clients may have an answer.
+	ranUnder uint64             // ranUnder is the epoch of the state with which the cluster has run between the attempts.
 	lostDisk bool
 }
 
@@ -188,6 +202,7 @@ type sealRequest struct {
 	interval   uint64
 	epoch      uint64
 	acceptLoss bool
+	rollback   bool
 }
 
 // seal makes a host vote, and reports whether the command succeeds.
@@ -228,9 +243,17 @@ func (m *model) seal(h *host, r sealRequest) bool {
 	}
 
 	nulls := int(r.interval) - executed%int(r.interval)
-	next := outset{epoch: epoch, interval: r.interval, batches: r.from.batches + strings.Repeat(string(null), nulls)}
-	if !record.Permits(next.epoch, next.digest()) {
-		next.epoch++
+	next := outset{interval: r.interval, batches: r.from.batches + strings.Repeat(string(null), nulls)}
+	doubted := source{copied: copied && m.flaws&trustsCopies == 0, voters: correct + 1, staying: correct + 1}
+	enter := func(epoch uint64) {
+		next.epoch = epoch
+		next.floor = r.from.base.floor
+		if r.rollback || doubted.doubt() != "" {
+			next.floor = epoch
+		}
+	}
+	if enter(epoch); !record.Permits(next.epoch, next.digest()) {
+		enter(epoch + 1)
 	}
 
 	h.voted.Epoch = next.epoch
@@ -245,10 +268,21 @@ func (m *model) seal(h *host, r sealRequest) bool {
 	return true
 }
 
-// decide runs "recover finish" up to its ruling. won holds a quorum of the votes, or is nil.
-func (m *model) decide(h *host, self int, votes, won []*Vote, fetch bool) Ruling {
-	c := Count{Voters: correct + 1, Quorum: needed + 1, Record: h.record(m.flaws), Won: won, Fetch: fetch}
-	for _, v := range votes {
+// A finishRequest holds the arguments of "recover finish".
+type finishRequest struct {
+	votes, won        []*Vote // won holds a quorum of the votes, or is nil.
+	state             outset  // state is what that quorum has voted for.
+	fetch, acceptLoss bool
+}
+
+// decide runs "recover finish" up to its ruling.
+func (m *model) decide(h *host, self int, r finishRequest) Ruling {
+	won := r.won
+	c := Count{
+		Voters: correct + 1, Quorum: needed + 1, Record: h.record(m.flaws), Won: won,
+		Fetch: r.fetch, AcceptLoss: r.acceptLoss, Ordinary: !r.state.rollsBack() && m.flaws&losesQuietly == 0,
+	}
+	for _, v := range r.votes {
 		if v.Replica != self || !h.pending.exists() {
 			c.Votes = append(c.Votes, v)
 		}
@@ -277,6 +311,7 @@ func (h *host) install(s outset, keep *Tail) {
 	if h.pending.state == s {
 		h.disk = disk{exists: true, base: s, epoch: s.epoch, batches: s.batches, committed: n, began: n}
 		h.disk.altered = h.pending.altered
+		h.forgot = false
 	}
 
 	h.config = s
