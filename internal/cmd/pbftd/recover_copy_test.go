@@ -76,8 +76,8 @@ func TestACopyCannotRewriteTheLedger(t *testing.T) {
 		altered := fmt.Sprintf("contradicts the certified history tree at batch %d,", n)
 		runs(t, exitOK, "put debt 901", "dump", j.DataDir(0))
 		runs(t, exitFailed, altered, "check", j.DataDir(0))
-		j.vote(0, altered, "seal")
-		j.vote(3, "", "seal")
+		j.vote(0, altered, "seal", rollBack)
+		j.vote(3, "", "seal", rollBack)
 		for i := 1; i <= 2; i++ {
 			j.vote(i, altered, "seal", j.lend(0))
 			if history := runs(t, exitOK, "", "dump", j.staged(i)); strings.Contains(history, "put debt") {

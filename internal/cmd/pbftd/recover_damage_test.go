@@ -66,7 +66,7 @@ func TestDamagedHistoryCostsASealOnlyTheDamagedBatch(t *testing.T) {
 		j.halt()
 		j.damage(0, "entry 0.3", false)
 
-		j.vote(0, "which the disk has damaged", "seal")
+		j.vote(0, "which the disk has damaged", "seal", rollBack)
 		j.lendToAll("which the copy has lost")
 		j.finishAll()
 		for i := range 4 {

@@ -59,12 +59,13 @@ func TestARestoreStopsBeforeItsVoteIfAKeyHasChangedSinceTheBackup(t *testing.T) 
 				t.Errorf("host %d does not offer both keys:\n%s", i, got)
 			}
 		}
-		j.vote(0, "replica 3 (south) gets back the key", "restore", backup, newID)
-		j.vote(1, "replica 3 (south) gets back the key", "restore", backup, newID, "--replica-key", "3="+old)
+		j.declines(0, "--replica-key 3="+key, "restore", backup, newID)
+		j.vote(0, "you have chosen to keep it", "restore", backup, newID, "--keep-key", old)
+		j.vote(1, "you have chosen to keep it", "restore", backup, newID, "--replica-key", "3="+old)
 
 		for i := range 4 {
 			got := j.vote(i, "", "restore", backup, newID, "--epoch=2", "--replica-key", "3="+key)
-			if strings.Contains(got, "undoes") {
+			if strings.Contains(got, "was revoked") {
 				t.Errorf("the key was replaced, but the report is:\n%s", got)
 			}
 		}

@@ -48,7 +48,7 @@ func TestReplicasThatRestartedEmptyCannotOutvoteTheSurvivor(t *testing.T) {
 		}
 		j.finish(1, exitFailed, "no survivor confirms it")
 		j.finish(0, exitFailed, "this host's own data goes on", "--fetch")
-		j.vote(0, "seal COPY >NAME.vote", "seal")
+		j.vote(0, "seal COPY --rollback ", "seal")
 		j.finish(0, exitFailed, "from a replica that lost its data")
 		j.finish(1, exitFailed, "replica 0 says that the cluster had committed")
 		j.borrowAsAdvised(1, 0)
@@ -85,7 +85,7 @@ func TestAReplicaThatWasKilledWhileCreatingItsDirectoryIsToldToBorrow(t *testing
 		runs(j.t, exitFailed, "log: damaged", "check", j.DataDir(2))
 		j.refuses(1, "get another copy", "seal", j.DataDir(2))
 
-		j.vote(0, "seal COPY >NAME.vote", "seal")
+		j.vote(0, "seal COPY --rollback ", "seal", rollBack)
 		j.vote(1, "was not compared with this host's log", "seal", j.DataDir(0))
 		j.borrow(0, 2, 3)
 		j.finishAll()
@@ -131,6 +131,15 @@ func TestAQuorumOfOldSnapshotsDropsAnswersOnlyIfToldTo(t *testing.T) {
 		}
 		for i := range 4 {
 			j.vote(i, "", "seal")
+		}
+		for i := range 4 {
+			j.finish(i, exitFailed, "would be lost", "--fetch")
+			j.finish(i, exitFailed, "Only a rollback may lose requests", "--fetch", "--accept-loss")
+		}
+
+		args := j.printedAfter(j.refusal(0), "As a last resort")
+		for i := range 4 {
+			j.vote(i, "This is a rollback", args...)
 		}
 		for i := range 4 {
 			j.finish(i, exitFailed, "would be lost", "--fetch")
@@ -310,6 +319,8 @@ func TestRootLeavesTheDataToTheServicesUser(t *testing.T) {
 		j.ok(os.Mkdir(home, 0o700), os.Chown(home, user, user))
 		flag := "--data-dir=" + filepath.Join(home, "data")
 		j.vote(0, "", "seal", j.DataDir(1), "--borrowed", flag)
+		j.vote(1, "", "seal", rollBack)
+		j.vote(2, "", "seal", rollBack)
 		j.finish(0, exitOK, "agree", flag)
 		j.ok(filepath.Walk(home, func(name string, info fs.FileInfo, err error) error {
 			if err == nil && info.Sys().(*syscall.Stat_t).Uid != user {

@@ -165,8 +165,8 @@ func TestASealKeepsAnsweredWritesAfterAPowerCut(t *testing.T) {
 		j.cutPower(0, before)
 		j.cutPower(1, before+1)
 
-		j.vote(0, filepath.Join(j.Config.DataDir, "recovering", "0"), "seal")
-		j.vote(1, "", "seal")
+		j.vote(0, filepath.Join(j.Config.DataDir, "recovering", "0"), "seal", rollBack)
+		j.vote(1, "", "seal", rollBack)
 		j.borrow(0, 2, 3)
 		j.finishAll()
 
@@ -183,7 +183,7 @@ func TestAQuorumCannotDropWhatOneSurvivorHasAccepted(t *testing.T) {
 		j.cutPower(1, before)
 
 		j.refuses(1, `"put k 2"`, "seal", j.DataDir(0), "--borrowed")
-		j.vote(0, "", "seal")
+		j.vote(0, "", "seal", rollBack)
 		j.borrow(0, 2, 3)
 		j.finish(1, exitFailed, `"put k 2"`, "--fetch")
 		j.vote(1, "", "seal")
@@ -246,7 +246,7 @@ func TestASealNamesTheRequestsThatItCannotExecute(t *testing.T) {
 		j.refuses(0, `of client "alice", "put k 3"`, "seal")
 		j.refuses(1, fmt.Sprintf("batch %d: its requests are not in this log", before+2), "seal")
 		for i := range 3 {
-			j.vote(i, "", "seal", "--accept-loss")
+			j.vote(i, "", "seal", rollBack, "--accept-loss")
 		}
 		j.borrow(2, 3)
 		j.finish(3, exitFailed, "replica 0 says that it had accepted")
@@ -304,8 +304,8 @@ func TestTheSurvivorOfTheLaterViewPrevails(t *testing.T) {
 		j.crash()
 		j.cutPower(backups[0], last)
 
-		j.vote(primary, "", "seal")
-		j.vote(backups[0], "", "seal")
+		j.vote(primary, "", "seal", rollBack)
+		j.vote(backups[0], "", "seal", rollBack)
 		j.borrow(primary, backups[1:]...)
 		j.borrowAsAdvised(primary, backups[0])
 		j.finishAll()
@@ -344,7 +344,7 @@ func TestASealKeepsAnAcceptedChangeOfTheSettings(t *testing.T) {
 			t.Fatalf("the disk has committed batch %d, want %d", held.Committed, before)
 		}
 
-		j.vote(0, "max_batch", "seal")
+		j.vote(0, "max_batch", "seal", rollBack)
 		j.borrow(0, 1, 2, 3)
 		j.finishAll()
 		j.resume()

@@ -76,6 +76,8 @@ type drill struct {
 	revotes int
 	last    map[int]string // last holds the command with which each host has voted, without --epoch.
 	borrows int
+	// rollback holds the flag with which everybody votes for the same rollback, if they have agreed on one.
+	rollback string
 }
 
 func newDrill(t *testing.T, seed int) *drill {
@@ -208,6 +210,7 @@ func (d *drill) damage() {
 
 // run runs "pbftd recover" on a host.
 func (d *drill) run(i int, args ...string) (stdout, report string, ok bool) {
+	time.Sleep(time.Second) // Each host would propose another time for a rollback.
 	b := newTestbed(0, untilEnd)
 	b.apps = apps.Table{{Name: "app", New: newTicker}}
 	code := b.main(slices.Concat([]string{"recover"}, args, []string{"-c", d.path(i, defaultConfig)}))
@@ -217,7 +220,7 @@ func (d *drill) run(i int, args ...string) (stdout, report string, ok bool) {
 
 // cast runs a command that votes, and sends its output to everybody.
 func (d *drill) cast(i int, command, epoch string) bool {
-	vote, _, ok := d.run(i, append(strings.Fields(command), "--epoch", epoch)...)
+	vote, _, ok := d.run(i, append(strings.Fields(command+d.rollback), "--epoch", epoch)...)
 	d.last[i] = command
 	d.votes[i] = d.path(i, "vote")
 	writeText(d.t, d.votes[i], vote)
@@ -241,6 +244,9 @@ func (d *drill) survivors() []int {
 // recover votes as the manual says, and then does whatever finish recommends first.
 func (d *drill) recover() {
 	lenders := d.survivors()
+	if len(d.lost) > 1 {
+		d.rollback = newRollbackPlan(present(), nil).flags()
+	}
 	for _, i := range lenders {
 		d.cast(i, "seal", "0")
 	}
@@ -289,8 +295,9 @@ func (d *drill) tryFinish(i int) (refusal string) {
 }
 
 var (
-	lastResortAdvice = regexp.MustCompile(`answered:\n.* recover finish (.*--accept-loss)`)
+	lastResortAdvice = regexp.MustCompile(`(?:answered|run):\n.* recover finish (.*--accept-loss)`)
 	epochAdvice      = regexp.MustCompile(`--epoch (\d+).* >NAME.vote`)
+	rollbackAdvice   = regexp.MustCompile(` --rollback \S+`)
 	lenderAdvice     = regexp.MustCompile(`the data of replica (\d) is the furthest`)
 )
 
@@ -307,6 +314,10 @@ func (d *drill) obey(advice string) {
 	restarts := strings.Contains(advice, "start the replicas") && len(d.reports) == 0
 	if epoch == nil {
 		d.t.Fatal("the advice has no command")
+	}
+	d.rollback = rollbackAdvice.FindString(advice)
+	if restarts && len(d.lost) == 0 {
+		d.rollback = rollbackAdvice.FindString(epoch[0])
 	}
 	if restarts {
 		for _, i := range d.survivors() {
@@ -338,7 +349,7 @@ func (d *drill) check() {
 	t := d.t
 	t.Logf("outcome: %d answers, %d further rounds, %d copies", len(d.answered), d.revotes, d.borrows)
 	if d.liar < 0 && len(d.lost) == 0 {
-		if d.borrows > 0 || d.revotes > 1 || (d.graceful == 4 && d.revotes > 0) {
+		if d.borrows > 0 || d.rollback != "" || d.revotes > 1 || (d.graceful == 4 && d.revotes > 0) {
 			t.Errorf("an honest seal of intact disks took %d further rounds and %d copies", d.revotes, d.borrows)
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -80,7 +81,7 @@ func (j *joint) submit(client, op, want string) {
 }
 
 func (j *joint) save(name string) {
-	_, err := pbftbackup.Save(j.t.Context(), j.AdminClient(), j.Config, name, pbftbackup.Options{})
+	_, err := pbftbackup.Save(j.t.Context(), j.as(request.AdminClient, j.Admin), j.Config, name, pbftbackup.Options{})
 	j.ok(err)
 }
 
@@ -137,7 +138,7 @@ func TestASealReplacesLostDisksAndKeys(t *testing.T) {
 		j.ok(err)
 		j.Admin = admin
 		for i := range 4 {
-			args := []string{"seal", fmt.Sprint("-i=", i), "--replica-key", "1=" + key,
+			args := []string{"seal", rollBack, fmt.Sprint("-i=", i), "--replica-key", "1=" + key,
 				"--admin-key", j.Config.Admins[0] + "," + crypto.FormatPublicKey(keys.Public(admin))}
 			if i >= 2 {
 				args = append(args, j.DataDir(0), "--borrowed")
@@ -206,7 +207,7 @@ func TestASealDoesNotDropWhatWasAnsweredAfterTheVote(t *testing.T) {
 	})
 }
 
-func TestAJointRestoreListsTheRevocationsThatItUndoes(t *testing.T) {
+func TestAJointRestoreFindsARevocationInEachKindOfRecord(t *testing.T) {
 	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
 		j.submit("mallory", "get colour", "green")
@@ -225,19 +226,19 @@ func TestAJointRestoreListsTheRevocationsThatItUndoes(t *testing.T) {
 		j.halt()
 		j.ok(os.RemoveAll(j.DataDir(1)), os.RemoveAll(j.DataDir(2)), os.RemoveAll(j.DataDir(3)))
 
-		const undone = `client "mallory" gets back`
-		report := j.vote(0, undone, "restore", backup)
-		id := regexp.MustCompile(`--id (\w+)`).FindStringSubmatch(report)[1]
-		report += j.vote(1, undone, "restore", backup, "--id", id, "--newer", newer)
-		report += j.vote(2, undone, "restore", backup, "--id", id, "--newer", audit)
-		if strings.Count(report, "undoes a revocation") != 3 {
-			t.Errorf("want one revocation from each record, got:\n%s", report)
+		const undone = `of client "mallory" was revoked`
+		args := j.printedAfter(j.declines(0, undone, "restore", backup), "To keep all of them out")
+		id := regexp.MustCompile(`--id (\w+)`).FindStringSubmatch(j.vote(0, "", args...))[1]
+		barred := []string{"restore", backup, "--id", id, "--bar-key", args[len(args)-1]}
+		for i, record := range map[int]string{1: newer, 2: audit} {
+			j.declines(i, undone, "restore", backup, "--id", id, "--newer", record)
+			j.vote(i, "", append(barred, "--newer", record)...)
 		}
 		runs(t, exitUsage, "no cluster has used", "recover", "restore", backup, "-c", j.path(3, defaultConfig),
 			"--id", crypto.Digest(j.Config.ClusterID).Hex())
 		j.vote(3, "", "restore", backup)
 		j.finish(3, exitFailed, "recover restore BACKUP --id "+id)
-		j.vote(3, "--newer lists them", "restore", backup, "--id", id)
+		j.vote(3, "cannot be known", barred...)
 		for i := range 4 {
 			j.finish(i, exitOK, "the replicas [0 1 2 3] agree")
 		}

@@ -87,7 +87,7 @@ func TestACopyCannotAddAnUnsignedRequest(t *testing.T) {
 
 		j.refuses(0, "signature that does not verify", "seal", j.DataDir(2), "--borrowed")
 		for _, i := range []int{0, 1, 3} {
-			j.vote(i, "signature that does not verify", "seal", j.DataDir(3), "--borrowed")
+			j.vote(i, "signature that does not verify", "seal", j.DataDir(3), "--borrowed", rollBack)
 		}
 		j.finish(0, exitOK, "you are trusting replica 3")
 		j.wantHistoryWithout(0, forgedOp)
@@ -156,8 +156,8 @@ func TestABorrowerDoesNotBelieveSavedEffects(t *testing.T) {
 		effects[len(effects)-1].Data = effects[len(effects)-2].Data
 		j.ok(disk.WriteEffects(effects), disk.Close())
 
-		j.vote(0, "", "seal")
-		j.vote(3, "", "seal")
+		j.vote(0, "", "seal", rollBack)
+		j.vote(3, "", "seal", rollBack)
 		j.borrow(3, 1, 2)
 		j.finish(0, exitOK, "the replicas [0 1 2] agree")
 	})
@@ -202,7 +202,7 @@ func TestALongerHistoryDoesNotContainAShorterOne(t *testing.T) {
 		j.finish(0, exitFailed, "two histories", "--fetch")
 		j.finish(0, exitFailed, "prints all committed requests", "--fetch")
 
-		j.vote(0, "", "seal", "--epoch=3")
+		j.vote(0, "", "seal", rollBack, "--epoch=3")
 		for i := 1; i < 4; i++ {
 			j.vote(i, "", "seal", j.DataDir(0), "--borrowed", "--accept-loss")
 		}

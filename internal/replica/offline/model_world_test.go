@@ -244,7 +244,7 @@ func (m *model) seal(h *host, r sealRequest) bool {
 
 	nulls := int(r.interval) - executed%int(r.interval)
 	next := outset{interval: r.interval, batches: r.from.batches + strings.Repeat(string(null), nulls)}
-	doubted := source{copied: copied && m.flaws&trustsCopies == 0, voters: correct + 1, staying: correct + 1}
+	doubted := basis{copied: copied && m.flaws&trustsCopies == 0, voters: correct + 1, staying: correct + 1}
 	enter := func(epoch uint64) {
 		next.epoch = epoch
 		next.floor = r.from.base.floor

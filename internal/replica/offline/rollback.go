@@ -25,8 +25,8 @@ const (
 	maxAge = 24 * time.Hour
 )
 
-// A source says what a host knows about the data that it seals.
-type source struct {
+// A basis says what a host knows about the data that it seals.
+type basis struct {
 	copied  bool // copied is set unless the data is the host's own.
 	chosen  bool // chosen is set if the operator has chosen where the log ends, or to execute it again.
 	damaged bool
@@ -37,7 +37,7 @@ type source struct {
 }
 
 // doubt says why a vote for this data cannot show that the state has every answered write. It returns "" if it can.
-func (s source) doubt() string {
+func (s basis) doubt() string {
 	switch {
 	case s.copied:
 		return "the data is not this replica's own"

@@ -33,10 +33,10 @@ func TestAVoterRefusesATimeWithWhichNumbersCouldRepeat(t *testing.T) {
 }
 
 func TestWhichSealsCannotShowThatTheyAreComplete(t *testing.T) {
-	if doubt := (source{voters: 4, staying: 3}).doubt(); doubt != "" {
+	if doubt := (basis{voters: 4, staying: 3}).doubt(); doubt != "" {
 		t.Errorf("a quorum's own data is doubted, because %s", doubt)
 	}
-	for _, s := range []source{
+	for _, s := range []basis{
 		{copied: true}, {chosen: true}, {damaged: true}, {drops: true}, {changed: true}, {voters: 4, staying: 2},
 	} {
 		if s.voters == 0 {

@@ -10,7 +10,7 @@ import (
 // recordSeal adds the seal to the audit trail, and makes it a rollback if the operator or the data says so.
 func (f *finisher) recordSeal() (err error) {
 	o := f.o
-	doubt := f.source().doubt()
+	doubt := f.basis().doubt()
 	at := o.Rollback
 	if at.IsZero() && doubt != "" {
 		at = o.Proposal
@@ -33,9 +33,9 @@ func (f *finisher) recordSeal() (err error) {
 	return nil
 }
 
-func (f *finisher) source() source {
+func (f *finisher) basis() basis {
 	isNew := func(i int) bool { return !slices.Contains(f.voters, i) }
-	return source{
+	return basis{
 		copied:  f.copied || f.report.Fetched || f.old.Replica != f.o.Index,
 		chosen:  f.o.UpTo != nil || f.o.Replay,
 		damaged: f.damaged || f.altered,
