@@ -188,18 +188,19 @@ seal() {
 }
 
 seal_with_losses() {
-  local change
+  local change rollback
   stop 0 1 2 3
   rm -r {1,2,3}/data
+  rollback=--rollback=$(date -u +%FT%TZ)
   change=--replica-key=3=$(pbftd key /run/new/replica.pem 2>>setup.log)
   provide 3 /run/new/replica.pem
 
   cp -a 0/data/0 copy
-  on 0 pbftd recover seal "$change" >0.vote 2>>setup.log
+  on 0 pbftd recover seal "$change" "$rollback" >0.vote 2>>setup.log
   for i in 1 2; do
-    on "$i" pbftd recover seal "$PWD/copy" "$change" --accept-loss >"$i.vote" 2>>setup.log
+    on "$i" pbftd recover seal "$PWD/copy" "$change" "$rollback" --accept-loss >"$i.vote" 2>>setup.log
   done
-  on 3 pbftd recover seal "$PWD/copy" "$change" -i 3 >3.vote 2>>setup.log
+  on 3 pbftd recover seal "$PWD/copy" "$change" "$rollback" -i 3 >3.vote 2>>setup.log
   finish
   echo "ok: a seal works with a survivor's copy and a new key"
 }

@@ -128,10 +128,12 @@ recover() {
 
   # Replica 1 is the survivor, and replica 4 misses the recovery.
   systemctl stop pbftd peer@{1,2,3}
-  env -C 1 pbftd recover seal >1.vote
+  local rollback
+  rollback=--rollback=$(date -u +%FT%TZ)
+  env -C 1 pbftd recover seal "$rollback" >1.vote
   cp -a 1/data/1 copy
   for dir in "${hosts[@]}"; do
-    env -C "$dir" pbftd recover seal "$PWD/copy" --borrowed >"${dir##*/}.vote"
+    env -C "$dir" pbftd recover seal "$PWD/copy" --borrowed "$rollback" >"${dir##*/}.vote"
   done
   for dir in 1 "${hosts[@]}"; do
     env -C "$dir" pbftd recover finish "$PWD"/*.vote

@@ -155,6 +155,7 @@ func TestTheTrailRecordsASealAndARestore(t *testing.T) {
 		next = nextEpoch(t, lines, extra)
 		r, err := replica.Restore(replica.RestoreOptions{
 			Backup: bytes.NewReader(c.Backup(0)), From: c.Config, Config: next, KeyFiles: map[int]string{0: files[0]},
+			Rollback: time.Now(),
 		})
 		if err != nil {
 			t.Fatal(err)

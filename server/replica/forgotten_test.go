@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -56,7 +57,7 @@ func TestRaisingMaxClientsHidesNoEviction(t *testing.T) {
 						var done *replica.Restored
 						done, err = replica.Restore(replica.RestoreOptions{
 							Backup: bytes.NewReader(backup), From: old.Config, Config: next,
-							KeyFiles: map[int]string{i: key},
+							KeyFiles: map[int]string{i: key}, Rollback: time.Unix(1, 0),
 						})
 						if err == nil {
 							s = done.Replicas[0]

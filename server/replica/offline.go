@@ -53,7 +53,7 @@ func Compare(o CompareOptions) (*Comparison, error) { return offline.Compare(o) 
 //
 // The state includes the batches that the replica has only accepted, because they may have been answered. Seal succeeds
 // even if this program gives different answers from the previous one, or if batches are missing. The result reports
-// both cases.
+// both cases, in which all hosts should seal again with the same SealOptions.Rollback.
 func Seal(o SealOptions) (*Sealed, error) { return offline.Seal(o) }
 
 // RehearseSeal is like [Seal], but does its work in a temporary directory, which it deletes. The result names the
@@ -66,7 +66,8 @@ func CheckVote(c *config.Config, vote string) (replica int, state Sealed, err er
 }
 
 // Restore creates, from a backup, the data directories with which replicas begin a new cluster. Each directory must be
-// missing or empty, or contain only what an interrupted Restore left behind.
+// missing or empty, or contain only what an interrupted Restore left behind. If each host restores its own replica,
+// all of them must give the same RestoreOptions.Rollback.
 func Restore(o RestoreOptions) (*Restored, error) { return offline.Restore(o) }
 
 // RehearseRestore is like [Restore], but does its work in a temporary directory, which it deletes. The result names the

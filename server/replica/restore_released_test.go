@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -25,7 +26,7 @@ func TestAReleasedBackupIsRestored(t *testing.T) {
 	next.Epoch, next.DataDir, next.Nodes = 1, t.TempDir(), append([]config.Node(nil), next.Nodes...)
 	next.Nodes[1].Key = lines[0][len(", key: "):]
 	done, err := replica.Restore(replica.RestoreOptions{Backup: f, From: c.current, Config: &next,
-		KeyFiles: map[int]string{1: files[0]}})
+		KeyFiles: map[int]string{1: files[0]}, Rollback: time.Now()})
 	c.must(err)
 	if len(done.Differences) > 0 || done.Replicas[0].N <= keyedCheckpoint {
 		t.Errorf("restored at batch %d with the differences %q, want a batch after the backup and no differences",

@@ -267,8 +267,17 @@ func (r *run) restore(ctx context.Context, s *step) error {
 
 	m := s.after
 	made := filepath.Join(r.dir, fmt.Sprint("made-", s.number))
-	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "recover", "restore", backup, made,
-		"--from", r.file(s.file), "--hosts", r.endpoints(m)); err != nil {
+	line := []string{
+		r.program(m, "pbftd"), "recover", "restore", backup, made, "--from", r.file(s.file), "--hosts", r.endpoints(m),
+	}
+	report, err := r.execute(ctx, r.dir, line...)
+	if keep := r.keepNewAdmins(s, err); keep != nil {
+		report, err = r.execute(ctx, r.dir, append(line, keep...)...)
+	}
+	if err != nil {
+		return err
+	}
+	if err := r.checkRollback(s, report); err != nil {
 		return err
 	}
 

@@ -49,9 +49,39 @@ func (r *run) paste(ctx context.Context, s *step, i int, command string) (string
 		">NAME.", fmt.Sprintf(">%d.", i), " COPY ", " ../copy ", " BACKUP ", " '"+r.lastBackup(s)+"' ").Replace(command)
 	_, report, err := r.capture(ctx, dir, shell(command)...)
 	if refusedWith(err, "add -i INDEX") { // The host's file is older than its key.
-		_, report, err = r.capture(ctx, dir, shell(fmt.Sprint(command, " -i ", i))...)
+		command += fmt.Sprint(" -i ", i)
+		_, report, err = r.capture(ctx, dir, shell(command)...)
+	}
+	if keep := r.keepNewAdmins(s, err); keep != nil {
+		_, report, err = r.capture(ctx, dir, shell(command+" "+strings.Join(keep, " "))...)
 	}
 	return report, err
+}
+
+// keepNewAdmins returns the answer to a command that has asked about the present administrators. It must ask if its
+// configuration is from before they were added, because they might equally have been removed since.
+func (r *run) keepNewAdmins(s *step, refusal error) (flags []string) {
+	for _, key := range r.adminKeys(s.before) {
+		if refusedWith(refusal, ".yaml, the administrator "+key) {
+			flags = append(flags, "--keep-key="+key)
+		}
+	}
+	return flags
+}
+
+// checkRollback checks that a recovery's report announces a rollback just if writes may be lost. If so, the open
+// proposals must be void from now on.
+func (r *run) checkRollback(s *step, report string) error {
+	if strings.Contains(report, "This is a rollback") != s.rollsBack() {
+		return fmt.Errorf("the recovery should be a rollback: %t, but its report is: %s", s.rollsBack(), report)
+	}
+
+	for i := range r.proposals {
+		if p := &r.proposals[i]; s.rollsBack() && p.State == "PROPOSAL_STATE_OPEN" {
+			p.State = "PROPOSAL_STATE_VOID"
+		}
+	}
+	return nil
 }
 
 // beginEpoch has all hosts vote and finish, and starts them. The first host that has not lost its data runs
@@ -78,6 +108,9 @@ func (r *run) vote(ctx context.Context, s *step, args []string, intact, lost []i
 			reports[i], err = r.paste(ctx, s, i, command)
 		}
 		if err != nil {
+			return nil, err
+		}
+		if err := r.checkRollback(s, reports[i]); err != nil {
 			return nil, err
 		}
 		if command, err = printed(reports[order[0]], forOthers); err != nil {
@@ -299,6 +332,9 @@ func (r *run) stopAndSeal(ctx context.Context, s *step, kill bool, lost ...int) 
 // sealArgs returns the arguments of "pbftd recover" that make the changes of the step.
 func (r *run) sealArgs(ctx context.Context, s *step) ([]string, error) {
 	args := []string{"seal"}
+	if s.rollsBack() && s.lost != nil {
+		args = append(args, "--rollback=now")
+	}
 	if s.after.admin() != s.before.admin() {
 		if err := r.clientKey(ctx, s.after, s.after.admin(), "admin", ""); err != nil {
 			return nil, err

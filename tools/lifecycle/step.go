@@ -65,6 +65,11 @@ func (s *step) movedSinceFile() (moved []int) {
 
 func (s *step) seals() bool { return strings.HasPrefix(s.kind.name, "seal") }
 
+// rollsBack reports whether the step is a recovery that may lose writes. The latest release knows no rollbacks.
+func (s *step) rollsBack() bool {
+	return !s.after.released && (strings.HasPrefix(s.kind.name, "restore") || strings.HasPrefix(s.kind.name, "seal-"))
+}
+
 // hasty reports whether the step is a seal for which the replicas stop directly after a write has been answered.
 func (s *step) hasty() bool { return s.kind.name == "seal" && (s.kill || s.number%2 == 0) }
 

@@ -124,13 +124,13 @@ func (p *program) bumpCommand() *cobra.Command {
 	o := submitOptions{}
 	cmd := &cobra.Command{
 		Use:   "bump-revision AMOUNT",
-		Short: "Raise the revision of a restored etcd store",
+		Short: "Raise the revision of an etcd store",
 		Long: `bump-revision adds AMOUNT to the store's revision, and compacts its whole history.
 
-Run it after restoring a backup, before etcd's clients connect again. Clients that
-cache keys, such as Kubernetes, would otherwise mistake the restored data for changes
-that they have already seen. Choose an AMOUNT that exceeds the number of writes since
-the backup, for example 1000000000.`,
+Run it if etcd's clients have seen later revisions than the store has, for example after
+importing an old snapshot. Clients that cache keys, such as Kubernetes, would otherwise
+mistake new writes for ones that they have already seen. Choose an AMOUNT that exceeds
+the number of lost writes, for example 1000000000. A restore needs no such command.`,
 		Args:    cli.Args(1, 1, "one number"),
 		PreRunE: o.check,
 	}

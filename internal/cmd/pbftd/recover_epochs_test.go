@@ -51,7 +51,9 @@ func TestADifferentVoteTakesAHigherEpochEvenAfterALostDisk(t *testing.T) {
 		for i := 1; i < 4; i++ {
 			j.vote(i, "begin epoch 4 ", remedy...)
 		}
-		j.finishAll()
+		for i := range 4 {
+			j.finish(i, exitOK, "the replicas [1 2 3] agree", "--fetch")
+		}
 		j.resume()
 
 		j.halt()

@@ -172,7 +172,7 @@ func FuzzReadBallot(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	p := plan{own.ClusterID, own.ClusterID, 1, string(config.EncodeValues(own.Shared()))}
+	p := plan{Cluster: own.ClusterID, Of: own.ClusterID, Epoch: 1, Settings: string(config.EncodeValues(own.Shared()))}
 	unsigned := base64.StdEncoding.EncodeToString(make([]byte, 2+8+32+crypto.SignatureSize))
 	f.Add(p.sign(crypto.DevelopmentSigner(p.Cluster, 0), unsigned))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -377,7 +377,7 @@ func TestOnlyARollbackVoidsProposalsAndSetsAFloor(t *testing.T) {
 				trail = append(trail, act)
 			}
 			hasFloor := strings.Contains(string(must(json.Marshal(trail))), floor)
-			proposals := must(admin.Proposals(t.Context()))
+			proposals := must(admin.Proposals(t.Context(), false))
 			isRollback := want == request.ProposalVoid
 			if proposals[len(proposals)-1].State != want || hasFloor != isRollback ||
 				strings.Contains(report, repair) != isRollback {

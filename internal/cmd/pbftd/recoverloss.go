@@ -174,7 +174,8 @@ func (b *ballot) asVote(about *ballot) *offline.Vote {
 	v := &offline.Vote{
 		Replica:  b.replica,
 		State:    fmt.Sprint(b.plan, b.state.State),
-		Changes:  fmt.Sprint(b.plan.Cluster, values, b.plan.rollbackPlan),
+		Changes:  fmt.Sprint(b.plan.Cluster, values),
+		Rollback: fmt.Sprint(b.plan.rollbackPlan),
 		Own:      b.reach.origin == ownData,
 		Log:      b.log(),
 		Executed: b.reach.executed,

@@ -344,10 +344,11 @@ func (r *review) isOlder(file *config.Config) bool {
 	if epoch, _ := strconv.ParseUint(values["epoch"], 10, 64); file.Epoch != epoch {
 		return file.Epoch < epoch
 	}
+	if file.RulesVersion < rules.VersionsOf(r.past.settings).Rules {
+		return true
+	}
 
-	// A file that has been updated may have returned to an earlier list, because an administrator came and went.
 	var p powers
-	untouched := file.ClusterState != config.Existing
 	wasOnce := false
 	former := map[string]bool{}
 	for _, a := range r.past.acts {
@@ -358,6 +359,8 @@ func (r *review) isOlder(file *config.Config) bool {
 		}
 	}
 
+	// A file that has been updated may have returned to an earlier list, because an administrator came and went.
+	untouched := file.ClusterState != config.Existing
 	isWithdrawn := func(key string) bool { return former[key] && !slices.Contains(p.admins, key) }
 	return (untouched && wasOnce) || slices.ContainsFunc(file.Admins, isWithdrawn)
 }

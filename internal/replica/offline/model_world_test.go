@@ -34,14 +34,6 @@ type outset struct {
 
 func (s outset) rollsBack() bool { return s.floor == s.epoch }
 
-// changes describes the plan, apart from its epoch. All hosts are taken to give a rollback the same time.
-func (s outset) changes() string {
-	if s.rollsBack() {
-		return string(rune(s.interval)) + "!"
-	}
-	return string(rune(s.interval))
-}
-
 func (s outset) id() string {
 	return string(rune(s.interval)) + string(rune(s.floor)) + s.batches + "/" + strconv.FormatUint(s.epoch, 10)
 }
@@ -135,8 +127,9 @@ func (b ballot) exists() bool { return b.state.epoch > 0 }
 
 func (b ballot) vote(replica int) *Vote {
 	return &Vote{
-		Replica: replica, Epoch: b.state.epoch, State: b.state.id(), Changes: b.state.changes(),
-		Own: b.own, Log: b.log.tail(), Executed: uint64(b.executed), Reaches: uint64(b.executed),
+		Replica: replica, Epoch: b.state.epoch, State: b.state.id(), Changes: string(rune(b.state.interval)),
+		Rollback: strconv.FormatBool(b.state.rollsBack()), // All hosts are taken to give a rollback the same time.
+		Own:      b.own, Log: b.log.tail(), Executed: uint64(b.executed), Reaches: uint64(b.executed),
 	}
 }
 

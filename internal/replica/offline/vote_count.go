@@ -17,6 +17,8 @@ type Vote struct {
 	Epoch   uint64
 	State   string // State is equal in votes that match.
 	Changes string // Changes is equal in votes for the same configuration, whatever their epochs.
+	// Rollback is equal in votes for the same rollback, and in those that are not for one.
+	Rollback string
 
 	Own      bool   // Own is set if the state comes from the voter's own data.
 	Newcomer bool   // Newcomer is set if the voter had no vote in the old epoch.
@@ -30,8 +32,10 @@ func (v *Vote) isAlike(o *Vote) bool {
 	if v.Epoch == o.Epoch {
 		return v.State == o.State
 	}
-	return v.Changes == o.Changes && v.Executed == o.Executed && v.Log.UpTo(v.Executed).agrees(o.Log.UpTo(o.Executed))
+	return v.hasPlanOf(o) && v.Executed == o.Executed && v.Log.UpTo(v.Executed).agrees(o.Log.UpTo(o.Executed))
 }
+
+func (v *Vote) hasPlanOf(o *Vote) bool { return v.Changes == o.Changes && v.Rollback == o.Rollback }
 
 // lacks returns the batches that another vote shows, and that the state of v does not contain.
 func (v *Vote) lacks(o *Vote) []TailBatch {
@@ -268,7 +272,7 @@ func (c *Count) withoutQuorum() Ruling {
 		case v.Epoch > highest:
 		case v.isAlike(c.Mine):
 			alike++
-		case v.Changes != c.Mine.Changes && v.Executed == c.Mine.Executed:
+		case !v.hasPlanOf(c.Mine) && v.Executed == c.Mine.Executed:
 			otherChanges++
 		default:
 			otherData++

@@ -16,7 +16,7 @@ const (
 
 func init() { mutations = append(mutations, sealMutations...) }
 
-// sealMutations break the three rules of a seal (docs/internals/recovery.md), which the simulator does not run.
+// sealMutations break the first three rules of a seal (docs/internals/recovery.md), which the simulator does not run.
 var sealMutations = []mutation{
 	// One key signs one first state per epoch.
 	{id: "s1", what: "a host votes for two states in one epoch",
