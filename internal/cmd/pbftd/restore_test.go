@@ -122,7 +122,7 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 	})
 }
 
-func must(b []byte, err error) []byte {
+func must[T any](b T, err error) T {
 	if err != nil {
 		panic(err)
 	}

@@ -26,8 +26,8 @@ func TestARollbackRaisesTheRevisionAndCompacts(t *testing.T) {
 				t.Fatalf("the revision went from %d to %d, want from %d to %d", from, to, test.from, test.want)
 			}
 			l.restart()
-			if got := l.read(events(test.from)); got.Error != op.ErrCompacted {
-				t.Errorf("a watch from the old revision gets %+v, want it to be compacted", got)
+			if got := l.read(events(min(test.from, test.want-1))); got.Error != op.ErrCompacted {
+				t.Errorf("a watch from an earlier revision gets %+v, want it to be compacted", got)
 			}
 			if got := l.do(request(put("b", nil, 0))); got.Revision != test.want+1 || l.count("a") != 1 {
 				t.Errorf("the next write has revision %d, and %d old keys are left", got.Revision, l.count("a"))
