@@ -318,7 +318,8 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 		if b, err = os.ReadFile(again); err != nil {
 			t.Fatal(err)
 		}
-		if got := next.contents(t, b); got["colour"] != "grey" || len(got) != len(has) {
+		// The restore has added its record of the rollback.
+		if got := next.contents(t, b); got["colour"] != "grey" || len(got) != len(has)+1 {
 			t.Errorf("a backup of the new cluster has %d keys and the colour %q, the first one had %d",
 				len(got), got["colour"], len(has))
 		}
