@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/base/testhook"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
@@ -66,8 +67,9 @@ func TestDamagedHistoryCostsASealOnlyTheDamagedBatch(t *testing.T) {
 		j.halt()
 		j.damage(0, "entry 0.3", false)
 
-		j.vote(0, "which the disk has damaged", "seal", rollBack)
-		j.lendToAll("which the copy has lost")
+		at := "--rollback=" + offline.FormatTime(present())
+		j.vote(0, "which the disk has damaged", "seal", at)
+		j.lendToAll("which the copy has lost", at)
 		j.finishAll()
 		for i := range 4 {
 			history := runs(t, exitOK, "are missing", "dump", j.DataDir(i))

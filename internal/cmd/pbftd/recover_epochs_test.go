@@ -75,7 +75,7 @@ func TestAVoteOfARestoreIsRecordedToo(t *testing.T) {
 
 		j.vote(0, "begin epoch 1 ", "restore", first, newID)
 		j.vote(0, "begin epoch 1 ", "restore", first, newID)
-		j.vote(0, "--epoch 2 >NAME.vote", "restore", second, newID)
+		j.vote(0, "--epoch 2 --rollback ", "restore", second, newID)
 		for i := 1; i < 4; i++ {
 			j.vote(i, "begin epoch 1 ", "restore", second, newID)
 		}

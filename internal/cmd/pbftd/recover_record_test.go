@@ -119,7 +119,7 @@ func TestARecordInACopyIsNotTheBorrowers(t *testing.T) {
 		j.vote(1, "begin epoch 2 ", "seal", lend(1))
 		j.ok(os.RemoveAll(j.DataDir(2)), os.Rename(lend(2), j.DataDir(2)))
 		j.vote(2, "begin epoch 2 ", "seal", "--borrowed")
-		j.vote(3, "begin epoch 2 ", "seal")
+		j.vote(3, "begin epoch 2 ", "seal", rollBack)
 
 		j.ok(os.Remove(j.path(0, "vote")))
 		j.finish(2, exitOK, "put the new state")

@@ -37,8 +37,7 @@ const rollBack = "--rollback=now"
 
 // withPresent runs a test on a cluster with the given application and rules, in a year that has a floor.
 func withPresent(t *testing.T, app string, version int, test func(*testing.T, *joint)) {
-	testport.Simulate(t, func(t *testing.T) {
-		time.Sleep(time.Until(time.Date(2027, time.March, 1, 0, 0, 0, 0, time.UTC)))
+	testport.SimulateAt(t, time.Date(2027, time.March, 1, 0, 0, 0, 0, time.UTC), func(t *testing.T) {
 		settings := fmt.Sprintf("state_machine: %s\ndurability: disk\nrules_version: %d\nckpt_interval: 8", app, version)
 		j := &joint{Cluster: replicatest.StartSigned(t, 4, settings), t: t, dir: t.TempDir()}
 		for i := range 4 {
@@ -108,7 +107,7 @@ func (j *joint) startAgain(flags ...string) {
 func (j *joint) printedAfter(report, words string) []string {
 	j.t.Helper()
 	_, rest, _ := strings.Cut(report, words)
-	found := regexp.MustCompile(`pbftd recover (.*) >NAME.vote`).FindStringSubmatch(rest)
+	found := regexp.MustCompile(` recover (.*) >NAME.vote`).FindStringSubmatch(rest)
 	if found == nil {
 		j.t.Fatalf("want a command after %q:\n%s", words, report)
 	}
@@ -131,7 +130,8 @@ func (j *joint) declines(i int, text string, args ...string) string {
 	j.t.Helper()
 	b := newTestbed(0, untilEnd)
 	code := b.main(slices.Concat([]string{"recover"}, args, []string{"-c", j.path(i, defaultConfig)}))
-	if code != exitFailed || b.stdout.String() != "" || !strings.Contains(b.stderr.String(), text) {
+	unquoted := strings.ReplaceAll(b.stderr.String(), "'", "")
+	if code != exitFailed || b.stdout.String() != "" || !strings.Contains(unquoted, text) {
 		j.t.Fatalf("host %d: exit code %d, want no vote and %q:\n%s", i, code, text, b.stderr.String())
 	}
 	return b.stderr.String()
@@ -469,7 +469,7 @@ func TestAVoterChecksTheTimeOfARollback(t *testing.T) {
 			j.refuses(0, "ahead of this host's clock", append(command, at(time.Second))...)
 			j.refuses(0, "over a day old", append(command, at(-25*time.Hour))...)
 		}
-		j.declines(0, "ahead of this host's clock", "restore", backup, j.path(0, "alone"), at(time.Second))
+		j.declines(0, "is ahead of this host", "restore", backup, j.path(0, "alone"), at(time.Second))
 
 		// A vote that is repeated keeps its time.
 		j.vote(0, "begin epoch 1 ", "seal", j.DataDir(1))

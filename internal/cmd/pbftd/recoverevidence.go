@@ -164,7 +164,7 @@ func (p *program) describeNumbers(say func(string, ...any), o *offline.Outcome, 
 		say("warning: etcd's revision, %d, has no room to rise, so revisions will repeat; restart all of its clients",
 			o.Revision)
 	}
-	if o.Config.StateMachine != "kv" {
+	if o.Config.StateMachine != "kv" || o.Config.RulesVersion < rules.KVAtomicSince { // Earlier rules have no locks.
 		return
 	}
 

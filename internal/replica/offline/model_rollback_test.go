@@ -16,7 +16,10 @@ import (
 // searchLosses tries every course of the story, in which the cluster may now run and then lose disks as well.
 func (m *model) searchLosses(w world) {
 	m.acceptsLoss = true
-	m.search(w, []step{m.attempt(0), m.finishes, runAgain, loseDisks, m.attempt(1), m.finishes}, func(world, int) {})
+
+	// In the sample, nobody finishes the first attempt before the cluster runs again.
+	sample := []step{m.attempt(0), runAgain, loseDisks, m.attempt(1), m.finishes}
+	m.search(w, longtest.Pick(sample, slices.Insert(slices.Clone(sample), 1, m.finishes)), func(world, int) {})
 }
 
 // planLoss adds --accept-loss to the finish of a host if it may, and reports whether the host finishes at all.
