@@ -144,7 +144,7 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 		t.Error("the records, read one by one, do not add up to the file")
 	}
 	if got, want := r.Describe(), fmt.Sprintf("the state after batch 1, of 2023-11-14T22:13:20Z, in %d bytes; "+
-		"3 replicas signed it", len(b)); got != want {
+		"3 replicas signed it; it has no history, which receipts and feeds need", len(b)); got != want {
 		t.Errorf("Describe() = %s, want %s", got, want)
 	}
 }

@@ -26,8 +26,8 @@ export type Condition =
 
 /**
  * A step of `Client.atomic`. A put with `ttlSeconds` expires after that time, and so does the key that such an add
- * creates. An add with `min` fails the operation if the sum would be lower, and one with `fromFloor` first raises a lower
- * value to the floor that the last restore has set. An integer beyond 2^53 must be a bigint or a string.
+ * creates. An add with `min` fails the operation if the sum would be lower, and one with `fromFloor` first raises a
+ * lower value to the floor that the last restore has set. An integer beyond 2^53 must be a bigint or a string.
  */
 export type Step =
   | { op: "put"; key: string | Uint8Array; value: string | Uint8Array; ttlSeconds?: number }
