@@ -183,6 +183,9 @@ type logLine struct{ Position, Next, Op string }
 
 func lastLine(t *testing.T, out string) (line logLine) {
 	lines := slices.DeleteFunc(strings.Split(out, "\n"), func(s string) bool { return !strings.HasPrefix(s, "{") })
+	if len(lines) == 0 {
+		return logLine{Op: "nothing"}
+	}
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &line); err != nil {
 		t.Fatal(err)
 	}
