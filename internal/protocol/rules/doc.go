@@ -52,4 +52,5 @@
 //	version8.go  a retention of idempotency keys for each name (since version 8)
 //	version9.go  limits that keep neighbours apart, and counters that expire (since version 9)
 //	version10.go organisations that own their clients and spaces, floors, and the authors of changes (since version 10)
+//	endings.go   the endings of names such as erp@north (since version 10)
 package rules
