@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -228,11 +227,13 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
 	case a.version < rules.SpacesSince && request.HasSpace(g): // The same goes for spaces.
 		return known, rules.NoSpacesYet.Err(a.version)
-	// The same goes for the next three kinds of request.
+	// The same goes for the next four kinds of request.
 	case a.version < rules.OrganisationsSince && request.NotesOrRejects(g):
 		return known, rules.NamesTooEarly.Err()
 	case a.version < rules.RightsSince && g.GrantsNarrowRights():
 		return known, rules.NarrowRightsTooEarly.Err()
+	case a.version < rules.OwnClientsSince && request.CitesRevision(*g):
+		return known, rules.ErrNoRevisions
 	case a.adminRules.Separate() && g.HasRescue():
 		return known, errors.New("every administrator has its own client ids, so send the operation without a prefix")
 	}
@@ -284,8 +285,8 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 	case hasName && ownName == name && request.Allows(grant.Rights, needed):
 		return a.known, nil
 	case hasName && ownName == name:
-		return a.known, fmt.Errorf("%s: client %q may not submit requests: its rights are %s%s",
-			request.Missing(needed), id, grant.Rights, readersHint(grant.Rights))
+		return a.known, fmt.Errorf("%s: client %q may not submit requests: its rights are %s%s%s",
+			request.Missing(needed), id, grant.Rights, readersHint(grant.Rights), a.remedy(name, needed))
 	case hasName:
 		return a.known, fmt.Errorf("client %q is not yours: your key may use only the client id %q, and ids that begin "+
 			"with it followed by a slash", id, ownName)
@@ -305,15 +306,6 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		id, grantCommand(name, k))
 }
 
-// grantCommand returns the command that grants a name. A stranger chooses the name, and an administrator may paste the
-// command into a shell.
-func grantCommand(name string, k crypto.PublicKey) string {
-	if escape.Printable(name) != name || strings.HasPrefix(name, "-") {
-		name = "NAME"
-	}
-	return "pbft grant " + escape.ShellWord(name) + " " + crypto.FormatPublicKey(k)
-}
-
 // isRevocationID reports whether a key may revoke itself under a client id. The caller must hold a.mu.
 func (a *Auth) isRevocationID(k key, id string) bool {
 	return a.version >= rules.RightsSince && a.names[k] != "" && id == request.RevocationID(k, a.names[k])
@@ -327,8 +319,8 @@ func (a *Auth) speaksAsAdmin(k key, id string) error {
 		return fmt.Errorf("%s: the key %s has already been revoked or replaced, or was never granted; client %q is "+
 			"reserved for administrators", request.Missing(request.RightAdmin), crypto.FormatPublicKey(k[:]), id)
 	case !a.admins[k] && a.grants[a.names[k]].Rights&request.RightAdmin == 0:
-		return fmt.Errorf("%s: client %q is reserved for administrators, and %s is not an administrator's key",
-			request.Missing(request.RightAdmin), id, crypto.FormatPublicKey(k[:]))
+		return fmt.Errorf("%s: client %q is reserved for administrators, and %s is not an administrator's key%s",
+			request.Missing(request.RightAdmin), id, crypto.FormatPublicKey(k[:]), a.remedy(a.names[k], request.RightAdmin))
 	case !a.adminRules.Allow(k, id):
 		return fmt.Errorf("client %q is not yours: each administrator has its own client ids, and yours are %q and those "+
 			"that begin with it followed by a slash", id, request.AdminID(k))

@@ -44,6 +44,7 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	case vouched || s.inQ(b.Digest):
 		return OK // A correct replica, possibly this one, has already checked it.
 	case r.c.RulesVersion < 3 && slices.ContainsFunc(b.Groups, request.NeedsRules3),
+		slices.ContainsFunc(b.Groups, r.citesTooEarly),
 		slices.ContainsFunc(b.Groups, r.misusesRescue):
 		return BadBatch // These rules do not have the operation, so the other backups refuse it too.
 	case !r.acceptsTime(b.Header.WallUS) && !r.wasTimely(s, b):

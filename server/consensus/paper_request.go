@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -87,7 +88,14 @@ func (r *Replica) passOn(g *group, src Source) {
 // fitsBatch reports whether a group may go into a batch. A primary that queued any other group from a faulty peer
 // would propose a batch that every backup must reject.
 func (r *Replica) fitsBatch(g *request.GroupView) bool {
-	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch && !r.misusesRescue(*g)
+	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch && !r.misusesRescue(*g) &&
+		!r.citesTooEarly(*g)
+}
+
+// citesTooEarly reports whether g holds a grant that cites a revision, although the current rules have none. Replicas
+// that know only these rules take such a group for malformed.
+func (r *Replica) citesTooEarly(g request.GroupView) bool {
+	return r.c.RulesVersion < rules.OwnClientsSince && request.CitesRevision(g)
 }
 
 // misusesRescue reports whether g holds a rescue operation that its signer is not allowed to submit under the current

@@ -32,3 +32,22 @@ func TestOnlyASoleAdministratorCanLeaveOlderReleasesBehind(t *testing.T) {
 		}
 	}
 }
+
+func TestAGrantCitesARevisionOnlyFromVersion10On(t *testing.T) {
+	op := (&request.Grant{Name: "x", Rights: request.RightSubmit, IDs: 1}).AppendCitingOp(nil, 1)
+	g, err := request.ParseGroup((&request.Group{
+		Client: "admin/1", Requests: []request.Request{{Number: 1, Kind: request.KindConfig, Op: op}},
+		Signature: make([]byte, request.GroupSignatureSize),
+	}).Append(nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for version, want := range map[uint64]Reason{9: BadBatch, 10: OK} { //maporder: the cases are independent
+		l := newLab(t, 4, 1, func(c *Config) { c.RulesVersion = version })
+		b := message.NewBatch(l.c.id, message.Header{N: 1, WallUS: l.c.wallUS}, []request.GroupView{g})
+		if got, fits := l.admitBatch(b, false), l.fitsBatch(&g); got != want || fits != (got == OK) {
+			t.Errorf("under version %d, admitBatch returns %v, and fitsBatch %t", version, got, fits)
+		}
+	}
+}

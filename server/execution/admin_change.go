@@ -37,6 +37,10 @@ func (e *Engine) change(op *request.ConfigOp, exec *consensus.Exec, out *Output)
 		return "", err
 	}
 
+	if err := e.checkTakenEndings(e.latestSettings(), next.Settings, op.Organisation); err != nil {
+		return "", err
+	}
+
 	before := e.Administration()
 	e.epochs.next = next
 	if now := e.Administration(); now.AdminRules != before.AdminRules || !maps.Equal(now.Quotas, before.Quotas) {

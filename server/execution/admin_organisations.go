@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -37,13 +36,13 @@ func (e *Engine) withOwner(op request.ConfigOp, author publicKey) *request.Confi
 	if op.Grant.Rights != 0 && op.Organisation == "" {
 		op.Organisation = OrganisationOf(e, op.Grant.Name)
 		if !e.mayOwn(op.Organisation) {
-			op.Organisation = e.owners()[crypto.FormatPublicKey(author[:])]
+			op.Organisation = e.organisationOfAdmin(author)
 		}
 	}
 	return &op
 }
 
-// checkNote refuses what the rules in force do not know, and a note that names an unknown organisation.
+// checkNote refuses what the rules in force do not know, a note that names an unknown organisation, and a stale grant.
 func (e *Engine) checkNote(op *request.ConfigOp) error {
 	switch {
 	case op.NotesOrRejects() && e.cfg.RulesVersion < rules.OrganisationsSince:
@@ -51,7 +50,7 @@ func (e *Engine) checkNote(op *request.ConfigOp) error {
 	case op.Organisation != "" && !e.mayOwn(op.Organisation):
 		return rules.NoOrganisation.Err(op.Organisation)
 	}
-	return nil
+	return e.checkRevision(op)
 }
 
 // checkHolder is like clienttable.Table.CheckHolder. It also refuses a new name under which a client would pass for
@@ -90,6 +89,7 @@ func (e *Engine) voidGrantsFor(leaving []string, renamed map[string]string) {
 //
 // The clients are chosen now rather than in the proposal, because their organisation could keep granting new ones.
 func (e *Engine) settleClients(before []byte, leaves string, act request.Act, n uint64, out *Output) {
+	e.run.shares = nil // The organisations that pay may have changed.
 	_, renamed := e.followOrganisations(before, e.latestSettings())
 	if leaves == "" && len(renamed) == 0 {
 		return
@@ -100,25 +100,30 @@ func (e *Engine) settleClients(before []byte, leaves string, act request.Act, n 
 	}
 }
 
-// followOrganisations lets the ids that programs see follow a change of the settings. It returns the organisations that
-// leave, and the new organisation for the clients of each name that changes hands.
+// followOrganisations lets the ids that programs see and the endings follow a change of the settings. It returns what
+// departures does.
 func (e *Engine) followOrganisations(before, after []byte) (leaving []string, renamed map[string]string) {
 	versions := rules.VersionsOf(before)
-	newlyHeld := rules.NewlyHeld(before, after)
-
 	runsPrograms := rules.RunsPrograms(rules.ValuesOf(before)["state_machine"], versions.Rules)
 	if runsPrograms && versions.App >= deployment.OrganisationIDsSince {
-		deployment.OrganisationIDs{Store: e.store}.Follow(rules.Successors(before, after), newlyHeld)
+		deployment.OrganisationIDs{Store: e.store}.Follow(rules.Successors(before, after), rules.NewlyHeld(before, after))
 	}
 
+	e.keepEndings(before, after)
+	return departures(e.lastNamed(before), after)
+}
+
+// departures returns the organisations that leave in a change of the settings, and the new organisation for the clients
+// of each name that changes hands.
+func departures(before, after []byte) (leaving []string, renamed map[string]string) {
 	// If the previous settings merely omitted the names, the clients return to their organisations.
 	leaving, renamed = rules.Departures(before, after)
-	if versions.Rules < rules.HandoversSince || len(rules.OwnersOf(before)) == 0 {
+	if rules.VersionsOf(before).Rules < rules.HandoversSince || len(rules.OwnersOf(before)) == 0 {
 		return leaving, renamed
 	}
 
 	// Clients that an earlier holder of a name has left behind must not pass to the next.
-	for _, name := range newlyHeld {
+	for _, name := range rules.NewlyHeld(before, after) {
 		if renamed[name] == "" {
 			renamed[name] = rules.Nobody
 		}
@@ -154,6 +159,9 @@ func (e *Engine) reassignClients(
 		act.Changes = e.standingOf(g.Name).compare(standing{})
 		if _, err := e.changeGrant(request.Grant{Name: g.Name}, "", n, limit, out); err == nil {
 			acts = append(acts, act) // The only possible refusal is that the name has been revoked already.
+		}
+		if e.recordOf(g.Name).own && renamed[owners[g.Name]] != "" { // The name's next holder must not grant it again.
+			e.setOwner(g.Name, rules.Nobody)
 		}
 	}
 	return acts

@@ -40,6 +40,9 @@ func (e *Engine) administer(op *request.ConfigOp, signer publicKey, exec *consen
 	if op.Vote != nil {
 		return resultOf(e.vote(op, signer, exec, out))
 	}
+	if admin, ok := e.adminAsAgent(op, signer, exec.TimeUS); ok {
+		return resultOf(e.grantAsAgent(op, admin, exec, out))
+	}
 	return resultOf(e.propose(e.withOwner(*op, signer), signer, exec, out))
 }
 
@@ -75,7 +78,7 @@ func (e *Engine) enact(
 	default:
 		act.Client = op.Grant.Name
 		act.Changes = e.effectOf(op)
-		result, err = e.changeGrant(op.Grant, "", exec.N, e.grantableIDs(&op.Grant), out)
+		result, err = e.enactGrant(op.Grant, &act, exec.N, out)
 	}
 	if err != nil {
 		return "", err
@@ -112,11 +115,18 @@ func (e *Engine) rehearse(op *request.ConfigOp, exec *consensus.Exec) ([]byte, e
 	}
 
 	if op.Change == nil {
-		_, err := e.clients.CheckGrant(op.Grant, e.grantableIDs(&op.Grant))
+		var err error
+		if !e.onlyBars(&op.Grant) {
+			_, err = e.clients.CheckGrant(op.Grant, e.grantableIDs(&op.Grant))
+		}
 		return op.Wrap(op.Grant.AppendOp(nil)), cmp.Or(e.checkNote(op), err)
 	}
 
 	next, err := e.planChange(op, exec)
+	if err == nil && e.guardsEndings() {
+		// Earlier rules must accept the proposal of any raise, as they always have. Only its last approval is refused.
+		err = e.checkTakenEndings(e.latestSettings(), next.Settings, op.Organisation)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +139,7 @@ func (e *Engine) rehearse(op *request.ConfigOp, exec *consensus.Exec) ([]byte, e
 // It never reuses an identical proposal by another author, who could then withdraw it at the last moment.
 func (e *Engine) propose(op *request.ConfigOp, author publicKey, exec *consensus.Exec, out *Output) (string, error) {
 	encoded, err := e.rehearse(op, exec)
-	if err != nil {
+	if err := cmp.Or(e.checkVotedGrant(op, author), err); err != nil {
 		return "", err
 	}
 
@@ -228,6 +238,9 @@ func (e *Engine) approve(
 		return "", rules.Waiting.Err(proposal.ID.String(), len(approvals), quorum)
 	}
 
+	if err := e.checkVotedGrant(&proposal.Decoded, proposal.Author); err != nil {
+		return "", err
+	}
 	act := actOn(proposal, kindOf(&proposal.Decoded), proposal.Author, approvals)
 	result, err := e.enact(&proposal.Decoded, act, exec, out)
 	if err != nil {

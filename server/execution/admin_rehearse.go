@@ -2,6 +2,7 @@ package execution
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -25,6 +26,7 @@ type Rehearsal struct {
 func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64) Rehearsal {
 	table := e.clients
 	latest := e.latestParams()
+	e.run.shares = nil // The state may have changed since they were counted.
 	if table.RevokesItself(&op.Grant, signer, latest) {
 		return Rehearsal{}
 	}
@@ -49,8 +51,14 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 		return e.rehearseAsAdmin(op, signer, reviewed, exec)
 	case !isGrant || op.Organisation != "" || holder == nil:
 		err = rules.NotAnAdmin.Err()
-	case e.adminRules().Separate():
-		err = e.checkHolder(holder, &op.Grant, reviewed)
+	default:
+		if desk, ok := e.holderAsAgent(holder, op.Grant.Name); ok {
+			return Rehearsal{Rejection: e.checkAgent(op, desk, reviewed, exec.TimeUS)}
+		}
+		err = e.checkOtherName(holder, &op.Grant)
+		if err == nil && e.adminRules().Separate() {
+			err = e.checkHolder(holder, &op.Grant, reviewed)
+		}
 	}
 
 	if err == nil && holder != nil {
@@ -69,6 +77,10 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 func (e *Engine) rehearseAsAdmin(
 	op *request.ConfigOp, admin publicKey, reg *register.Register, exec *consensus.Exec,
 ) Rehearsal {
+	if a, ok := e.adminAsAgent(op, admin, exec.TimeUS); ok {
+		return Rehearsal{Rejection: e.checkAgent(op, a, reg, exec.TimeUS)}
+	}
+
 	var proposal *register.Proposal
 	var err error
 	if op.Vote != nil {
@@ -83,6 +95,13 @@ func (e *Engine) rehearseAsAdmin(
 		return Rehearsal{}
 	}
 
+	// A raise that is blocked would collect approvals, but never take effect.
+	if change := proposal.Decoded.Change; change != nil {
+		if err := e.checkTakenEndings(e.latestSettings(), change.Settings, proposal.Decoded.Organisation); err != nil {
+			return Rehearsal{Rejection: err}
+		}
+	}
+
 	approvals := len(proposal.Approvals)
 	if !slices.Contains(proposal.Approvals, admin) {
 		approvals++
@@ -92,7 +111,7 @@ func (e *Engine) rehearseAsAdmin(
 	}
 
 	_, err = e.rehearse(&proposal.Decoded, exec)
-	return Rehearsal{Rejection: err}
+	return Rehearsal{Rejection: cmp.Or(e.checkVotedGrant(&proposal.Decoded, proposal.Author), err)}
 }
 
 // rehearseProposal returns the proposal that propose would create or reuse.
@@ -100,7 +119,7 @@ func (e *Engine) rehearseProposal(
 	op *request.ConfigOp, author publicKey, reg *register.Register, exec *consensus.Exec,
 ) (*register.Proposal, error) {
 	encoded, err := e.rehearse(op, exec)
-	if err != nil {
+	if err := cmp.Or(e.checkVotedGrant(op, author), err); err != nil {
 		return nil, err
 	}
 

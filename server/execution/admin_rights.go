@@ -45,10 +45,12 @@ func (e *Engine) Administration() request.Administration {
 func (e *Engine) changeGrant(
 	g request.Grant, manager string, n uint64, limit clienttable.Limit, out *Output,
 ) (string, error) {
+	changed := e.watchName(g.Name)
 	losers, err := e.clients.ChangeGrant(g, manager, n, limit)
 	if err != nil {
 		return "", err
 	}
+	changed()
 
 	out.Grants = append(out.Grants, e.clients.GrantOf(g.Name))
 	out.Executed.Revoked = append(out.Executed.Revoked, losers...)
@@ -77,6 +79,13 @@ func (e *Engine) grantAsHolder(
 	isPlainGrant := request.IsGrant(op) && op.Organisation == ""
 	if !isPlainGrant || holder == nil {
 		return "", rules.NotAnAdmin.Err()
+	}
+
+	if desk, ok := e.holderAsAgent(holder, grant.Name); ok {
+		return e.grantAsAgent(op, desk, exec, out)
+	}
+	if err := e.checkOtherName(holder, &grant); err != nil {
+		return "", err
 	}
 
 	// While administrators need each other's approval, a holder must not offer one of them a way round the others.

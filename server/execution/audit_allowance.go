@@ -18,21 +18,30 @@ func (e *Engine) allowanceKey(holder string) []byte {
 	return append([]byte{'h'}, holder...)
 }
 
+// ownAllowanceKey is like allowanceKey for the grants that an organisation makes without a vote. No name has a slash.
+func ownAllowanceKey(organisation string) []byte { return append([]byte("h/"), organisation...) }
+
 // planAllowance returns the values that the holder's system entry would have after grant g, or the reason for refusing
 // the grant. used is 0 if the grant does not count.
 func (e *Engine) planAllowance(holder string, g *request.Grant, timeUS int64) (sinceUS, used uint64, err error) {
-	if old := e.clients.GrantOf(g.Name); !e.keepsTrail() || g.Rights == 0 || old.IDs == 0 || old == *g {
-		return 0, 0, nil
-	}
-
-	sinceUS, used = e.pair(e.allowanceKey(holder))
-	switch {
-	case used == 0, timeUS-int64(sinceUS) >= rules.RegrantPeriod.Microseconds():
-		return uint64(timeUS), 1, nil
-	case used >= rules.MaxRegrants:
+	sinceUS, used, allowed := e.countRegrant(e.allowanceKey(holder), g, timeUS)
+	if !allowed {
 		return 0, 0, rules.TooManyRegrants.Err(holder, rules.MaxRegrants)
 	}
-	return sinceUS, used + 1, nil
+	return sinceUS, used, nil
+}
+
+// countRegrant is like planAllowance for the system entry with the given key.
+func (e *Engine) countRegrant(key []byte, g *request.Grant, timeUS int64) (sinceUS, used uint64, allowed bool) {
+	if old := e.clients.GrantOf(g.Name); !e.keepsTrail() || g.Rights == 0 || old.IDs == 0 || old == *g {
+		return 0, 0, true
+	}
+
+	sinceUS, used = e.pair(key)
+	if used == 0 || timeUS-int64(sinceUS) >= rules.RegrantPeriod.Microseconds() {
+		return uint64(timeUS), 1, true
+	}
+	return sinceUS, used + 1, used < rules.MaxRegrants
 }
 
 // renewAllowance gives a holder a new allowance when the administrators have made grant g.

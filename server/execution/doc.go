@@ -44,6 +44,10 @@
 //	admin_programs.go       the approval and activation of programs
 //	admin_change.go         changes to the members and settings
 //	admin_organisations.go  the organisations that clients belong to
+//	admin_own.go            the clients that an organisation manages without votes
+//	admin_names.go          what is remembered about a name besides its grant
+//	admin_endings.go        why the ending of a name has only one owner
+//	admin_shares.go         the organisations' shares of the client ids
 //	admin_proposals.go      changes that need several approvals
 //	admin_rehearse.go       dry runs of administrative operations
 //	capacity.go             how close the state is to its limits

@@ -133,6 +133,8 @@ type batchRun struct {
 	hasher   request.BlockHasher
 	wallUS   int64 // the time on the proposer's clock
 	deploys  bool  // whether the batch tries a new program
+
+	shares map[string]int // the result of usedShares, or nil until it is needed
 }
 
 // batchRequest is one request of the batch.
@@ -171,6 +173,7 @@ func (r *batchRun) reset() {
 	clear(r.blocks)
 	r.results.Reset()
 	r.deploys = false
+	r.shares = nil
 }
 
 // writes returns the number of operations in r.batch, without the reads that follow them.
@@ -209,6 +212,7 @@ func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry
 
 	e.openTrail()
 	e.retireLeaver(exec)
+	e.releaseUnusedIDs(exec.N, out)
 
 	// Rights are checked before any request runs, so a grant or a revocation does not affect which groups of its own
 	// batch are skipped.

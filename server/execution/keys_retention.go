@@ -113,10 +113,13 @@ func (e *Engine) administers(admin publicKey, name string) bool {
 
 // manages reports whether a holder of the admin right, which may be nil, could revoke a name.
 func (e *Engine) manages(holder *request.Grant, name string, timeUS int64) bool {
-	switch {
-	case holder == nil:
+	if holder == nil {
 		return false
-	case e.adminRules().Separate():
+	}
+	if desk, ok := e.holderAsAgent(holder, name); ok {
+		return e.checkDesk(desk, &request.Grant{Name: name}) == nil
+	}
+	if e.adminRules().Separate() {
 		return e.clients.Register().Managers[name] == holder.Name
 	}
 	return e.checkWriterName(holder.Name, &request.Grant{Name: name}, timeUS) == nil

@@ -171,12 +171,14 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 			"was never granted; an administrator can admit a new key with \"pbft grant\"", crypto.FormatPublicKey(who.key))
 	}
 
+	remedy := s.auth.Remedy(who.name, right)
+
 	// The caller is a known client. The read right includes all the narrow ones, so it is offered as an alternative.
 	if right&request.NarrowRights != 0 {
 		right |= request.RightRead
 	}
-	return status.Errorf(codes.PermissionDenied, "%s: client %q has the rights %s, but this needs %s",
-		missing, who.name, who.rights, strings.ReplaceAll(right.String(), ",", " or "))
+	return status.Errorf(codes.PermissionDenied, "%s: client %q has the rights %s, but this needs %s%s",
+		missing, who.name, who.rights, strings.ReplaceAll(right.String(), ",", " or "), remedy)
 }
 
 // maySee returns nil if a client id is valid and the caller may see its outcomes. A caller may see its own outcomes,

@@ -63,7 +63,7 @@ var policies = map[string]policy{
 	pbftv1.AdminService_GetStatus_FullMethodName:        {right: statusRights},
 	pbftv1.AdminService_ListLog_FullMethodName:          {right: request.RightHistory},
 	pbftv1.AdminService_Dump_FullMethodName:             {right: request.RightHistory},
-	pbftv1.AccessService_ListGrants_FullMethodName:      {right: request.RightRead},
+	pbftv1.AccessService_ListGrants_FullMethodName:      {right: grantsRights},
 	pbftv1.ProposalService_ListProposals_FullMethodName: {right: request.RightRead},
 	pbftv1.TraceService_GetTrace_FullMethodName:         {right: request.RightRead},
 	pbftv1.ClusterService_ListActs_FullMethodName:       {right: request.RightRead},

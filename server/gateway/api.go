@@ -3,11 +3,9 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
@@ -307,38 +305,6 @@ func (a api) Dump(ctx context.Context, in *pbftv1.DumpRequest) (*pbftv1.DumpResp
 	return answer(ctx, func(ctx context.Context) (*pbftv1.DumpResponse, error) {
 		return a.backend.Dump(ctx, in.GetFrom(), min(limit, maxDumpBytes))
 	})
-}
-
-// ListGrants lists the grants that this replica knows, sorted by name.
-func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbftv1.ListGrantsResponse, error) {
-	limit, err := a.mayList(ctx, request.RightRead, "limit", in.GetLimit(), maxGrants, maxGrants)
-	if err != nil {
-		return nil, err
-	}
-	if err := a.role.checkServed("grants"); err != nil {
-		return nil, err
-	}
-
-	a.refresh(ctx)
-	out := &pbftv1.ListGrantsResponse{}
-	for _, g := range a.auth.Grants(in.GetAfter(), limit) {
-		listed := &pbftv1.Grant{Name: g.Name, ClientIds: g.IDs}
-		if g.Rights != 0 {
-			listed.Key = crypto.FormatPublicKey(g.Key[:])
-			listed.Rights = rightNames(g.Rights &^ request.NarrowRights)
-			listed.NarrowRights = rightNames(g.Rights & request.NarrowRights)
-		}
-		out.Grants = append(out.Grants, listed)
-	}
-	return a.withManagers(ctx, out)
-}
-
-// rightNames returns the name of each of the rights.
-func rightNames(r request.Rights) []string {
-	if r == 0 {
-		return nil
-	}
-	return strings.Split(r.String(), ",")
 }
 
 // mayList checks that the caller has the given right, and returns the limit to apply to a list. The requested limit

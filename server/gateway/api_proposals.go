@@ -39,24 +39,3 @@ func proposalOf(p *request.Proposal) *pbftv1.AdminProposal {
 	}
 	return out
 }
-
-// withManagers fills in the manager and the organisation of each name in a page of grants.
-func (a api) withManagers(ctx context.Context, page *pbftv1.ListGrantsResponse) (*pbftv1.ListGrantsResponse, error) {
-	if a.config().AdminQuorum <= 1 && a.config().Organisations == "" {
-		return page, nil
-	}
-
-	names := make([]string, len(page.GetGrants()))
-	for i, g := range page.GetGrants() {
-		names[i] = g.GetName()
-	}
-
-	return answer(ctx, func(ctx context.Context) (*pbftv1.ListGrantsResponse, error) {
-		managers, err := a.backend.Managers(ctx, names)
-		for i, manager := range managers {
-			page.Grants[i].Manager = manager[0]
-			page.Grants[i].Organisation = manager[1]
-		}
-		return page, err
-	})
-}

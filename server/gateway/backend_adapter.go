@@ -87,11 +87,13 @@ func (a adapter) ReadBackupAs(ctx context.Context, n uint64, _ uint32, send func
 	return a.ReadBackup(ctx, n, send)
 }
 
-func (adapter) RetryAfter() time.Duration                               { return 0 }
-func (adapter) RoundTrip() time.Duration                                { return 0 }
-func (adapter) CatchUp(context.Context) error                           { return nil }
-func (adapter) Proofs(uint64) ([][]byte, bool)                          { return nil, false }
-func (adapter) Managers(context.Context, []string) ([][2]string, error) { return nil, nil }
+func (adapter) RetryAfter() time.Duration      { return 0 }
+func (adapter) RoundTrip() time.Duration       { return 0 }
+func (adapter) CatchUp(context.Context) error  { return nil }
+func (adapter) Proofs(uint64) ([][]byte, bool) { return nil, false }
+func (adapter) DescribeNames(context.Context, []string) ([]execution.NameInfo, error) {
+	return nil, nil
+}
 
 func (adapter) Primary(context.Context) (uint64, int, error)                { return 0, 0, errNoReplica }
 func (adapter) CanHandOver(uint64) error                                    { return errNoReplica }

@@ -29,14 +29,13 @@ func (r *Replica) collectProposals(ctx context.Context, to scrape) {
 	}
 }
 
-// Managers returns, for each name, the client with the admin right that manages it, and its organisation. Either
-// may be empty.
-func (b served) Managers(ctx context.Context, names []string) ([][2]string, error) {
-	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) [][2]string {
-		managers := make([][2]string, len(names))
+// DescribeNames returns what the state holds about each of the clients' names.
+func (b served) DescribeNames(ctx context.Context, names []string) ([]execution.NameInfo, error) {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) []execution.NameInfo {
+		described := make([]execution.NameInfo, len(names))
 		for i, name := range names {
-			managers[i] = [2]string{e.Manager(name), execution.OrganisationOf(e, name)}
+			described[i] = execution.DescribeName(e, name)
 		}
-		return managers
+		return described
 	})
 }

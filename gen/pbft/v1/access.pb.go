@@ -138,12 +138,19 @@ type Grant struct {
 	// The maximum number of client ids, including the name itself.
 	ClientIds uint32 `protobuf:"varint,4,opt,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
 	// The holder of the admin right who made this grant and manages it, while admin_quorum is above
-	// 1. If this field is empty, only the administrators can change the grant.
+	// 1. If this field is empty, only the administrators can change the grant, unless own is set.
 	Manager string `protobuf:"bytes,5,opt,name=manager,proto3" json:"manager,omitempty"`
 	// The further rights, which may be any of query, events, history, metrics and backup.
 	NarrowRights []string `protobuf:"bytes,6,rep,name=narrow_rights,json=narrowRights,proto3" json:"narrow_rights,omitempty"`
 	// The organisation that the name belongs to. It is empty or "none" if there is none.
-	Organisation  string `protobuf:"bytes,7,opt,name=organisation,proto3" json:"organisation,omitempty"`
+	Organisation string `protobuf:"bytes,7,opt,name=organisation,proto3" json:"organisation,omitempty"`
+	// Whether that organisation grants and revokes the name without a vote.
+	Own bool `protobuf:"varint,8,opt,name=own,proto3" json:"own,omitempty"`
+	// Whether a vote has revoked such a name, so that it takes another vote to grant it again.
+	Barred bool `protobuf:"varint,9,opt,name=barred,proto3" json:"barred,omitempty"`
+	// How often the name has been granted or revoked under rules_version 10 and later. A grant can
+	// cite it, and is then refused if the name has changed since.
+	Revision      uint64 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,6 +234,27 @@ func (x *Grant) GetOrganisation() string {
 	return ""
 }
 
+func (x *Grant) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
+func (x *Grant) GetBarred() bool {
+	if x != nil {
+		return x.Barred
+	}
+	return false
+}
+
+func (x *Grant) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 var File_pbft_v1_access_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_access_proto_rawDesc = "" +
@@ -236,7 +264,7 @@ const file_pbft_v1_access_proto_rawDesc = "" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\"<\n" +
 	"\x12ListGrantsResponse\x12&\n" +
-	"\x06grants\x18\x01 \x03(\v2\x0e.pbft.v1.GrantR\x06grants\"\xc7\x01\n" +
+	"\x06grants\x18\x01 \x03(\v2\x0e.pbft.v1.GrantR\x06grants\"\x8d\x02\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
@@ -245,7 +273,11 @@ const file_pbft_v1_access_proto_rawDesc = "" +
 	"client_ids\x18\x04 \x01(\rR\tclientIds\x12\x18\n" +
 	"\amanager\x18\x05 \x01(\tR\amanager\x12#\n" +
 	"\rnarrow_rights\x18\x06 \x03(\tR\fnarrowRights\x12\"\n" +
-	"\forganisation\x18\a \x01(\tR\forganisation2V\n" +
+	"\forganisation\x18\a \x01(\tR\forganisation\x12\x10\n" +
+	"\x03own\x18\b \x01(\bR\x03own\x12\x16\n" +
+	"\x06barred\x18\t \x01(\bR\x06barred\x12\x1a\n" +
+	"\brevision\x18\n" +
+	" \x01(\x04R\brevision2V\n" +
 	"\rAccessService\x12E\n" +
 	"\n" +
 	"ListGrants\x12\x1a.pbft.v1.ListGrantsRequest\x1a\x1b.pbft.v1.ListGrantsResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"

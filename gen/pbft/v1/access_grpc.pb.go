@@ -31,7 +31,8 @@ const (
 // AccessService lists the clients' access rights. To change them, submit requests of
 // REQUEST_KIND_CONFIG.
 type AccessServiceClient interface {
-	// ListGrants lists the grants that this replica knows, sorted by name.
+	// ListGrants lists the grants that this replica knows, sorted by name. The caller needs the read
+	// right or the admin right.
 	ListGrants(ctx context.Context, in *ListGrantsRequest, opts ...grpc.CallOption) (*ListGrantsResponse, error)
 }
 
@@ -60,7 +61,8 @@ func (c *accessServiceClient) ListGrants(ctx context.Context, in *ListGrantsRequ
 // AccessService lists the clients' access rights. To change them, submit requests of
 // REQUEST_KIND_CONFIG.
 type AccessServiceServer interface {
-	// ListGrants lists the grants that this replica knows, sorted by name.
+	// ListGrants lists the grants that this replica knows, sorted by name. The caller needs the read
+	// right or the admin right.
 	ListGrants(context.Context, *ListGrantsRequest) (*ListGrantsResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }

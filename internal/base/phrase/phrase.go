@@ -14,6 +14,10 @@ const (
 	// search for it since 0.4, for example in order to read instead of submitting.
 	MissingRight = "the %s right is missing"
 
+	// AddRight begins the command at the end of such a refusal. The commands search for it since 0.12, and add the
+	// options that find the configuration.
+	AddRight = "; an administrator can add it with: pbft"
+
 	// NoOrderedReads refuses a read that is to be ordered under old rules. The Go client searches for it since 0.8, and
 	// then orders the read like a write.
 	NoOrderedReads = "REQUEST_KIND_READ needs rules_version 7: see docs/upgrade.md"

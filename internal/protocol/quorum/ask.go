@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 // An Answer is one replica's response to a question.
@@ -83,6 +85,9 @@ func (d *Disagreement) Error() string {
 	for _, f := range d.Failures {
 		if alike := reasons.Add(f.Replica, f.Err.Error()); alike.Len() >= d.Needed {
 			headline = fmt.Sprintf("%v (replicas %v)", f.Err, slices.Collect(alike.All()))
+			if strings.Contains(f.Err.Error(), phrase.AddRight) { // Nothing may follow a command that is to be pasted.
+				headline = f.Err.Error()
+			}
 			named = alike
 		}
 	}

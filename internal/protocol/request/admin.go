@@ -174,7 +174,9 @@ type Administration struct {
 // OnlyGrants reports whether a group consists solely of grants and revocations. That is all that a holder of
 // RightAdmin may submit under the name "admin".
 func (g *GroupView) OnlyGrants() bool {
-	return !g.hasOp(func(kind Kind, code byte) bool { return kind != KindConfig || (code != opGrant && code != opRevoke) })
+	return !g.hasOp(func(kind Kind, code byte) bool {
+		return kind != KindConfig || (code != opGrant && code != opRevoke && code != opCitingGrant)
+	})
 }
 
 // HasVote reports whether a group approves or withdraws a proposal.

@@ -53,6 +53,9 @@ type ConfigOp struct {
 	Space   *Space
 	Program *Program
 
+	// Revision is the revision of the name that a grant replaces, or nil if it cites none.
+	Revision *uint64
+
 	// Versioned is true if the change uses the operation code that was introduced by version 1 of the rules.
 	Versioned bool
 }
@@ -82,6 +85,10 @@ func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 	}
 	if len(op) > 0 && (op[0] == opApprove || op[0] == opWithdraw || op[0] == opReject) {
 		x.Vote, err = parseVote(op)
+		return x, err
+	}
+	if len(op) > 0 && op[0] == opCitingGrant {
+		x.Grant, x.Revision, err = parseCitingGrant(op)
 		return x, err
 	}
 	if len(op) == 0 || (op[0] != opChange && op[0] != opVersionedChange) {

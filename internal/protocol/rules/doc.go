@@ -52,5 +52,6 @@
 //	version8.go  a retention of idempotency keys for each name (since version 8)
 //	version9.go  limits that keep neighbours apart, and counters that expire (since version 9)
 //	version10.go organisations that own their clients and spaces, floors, and the authors of changes (since version 10)
-//	endings.go   the endings of names such as erp@north (since version 10)
+//	endings.go   the endings of names such as erp@north (since version 10, like the following)
+//	own_clients.go the clients that an organisation manages itself
 package rules

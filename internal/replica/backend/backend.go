@@ -66,8 +66,8 @@ type Replica interface {
 	// Proposals returns the administrators' proposals, sorted by serial. It includes those that have taken effect only if
 	// enacted is set.
 	Proposals(ctx context.Context, enacted bool) ([]request.Proposal, error)
-	// Managers returns, for each name, the holder of the "admin" right who manages it, and its organisation.
-	Managers(ctx context.Context, names []string) ([][2]string, error)
+	// DescribeNames returns what the state holds about each of the clients' names.
+	DescribeNames(ctx context.Context, names []string) ([]execution.NameInfo, error)
 	// Rehearse checks an administrative operation without executing it.
 	Rehearse(ctx context.Context, op *request.ConfigOp, signer request.Key) (execution.Rehearsal, error)
 

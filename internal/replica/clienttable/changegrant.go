@@ -33,8 +33,7 @@ func (t *Table) CheckGrant(g request.Grant, limit Limit) (more int, err error) {
 	case g.Rights == 0 && old.Rights == 0 && !t.takesFromManager(g.Name):
 		return 0, rules.NothingGranted.In(version).Err(g.Name)
 	case g.Rights == 0:
-		// A revoked name keeps its entries, and therefore its reservation.
-		g.IDs = old.IDs
+		g.IDs = t.idsAfterRevocation(&old)
 	case owner != nil && owner.name != g.Name:
 		return 0, rules.KeyTaken.In(version).Err(owner.name)
 	case owner == nil && version >= rules.GuardedGrantsSince && t.number(revocationKey(g.Key[:])) > 0:
@@ -59,6 +58,41 @@ func (t *Table) CheckGrant(g request.Grant, limit Limit) (more int, err error) {
 	return more, nil
 }
 
+// idsAfterRevocation returns the number of client ids that a grant keeps when it is revoked. The entries that the name
+// has used stay in the table. Earlier rules go on reserving the others too.
+func (t *Table) idsAfterRevocation(old *request.Grant) uint32 {
+	if t.cfg.RulesVersion < rules.OwnClientsSince {
+		return old.IDs
+	}
+	return min(old.IDs, uint32(max(t.grants.ids[old.Name], 1)))
+}
+
+// ReleaseUnusedIDs lowers the grants that were revoked under earlier rules to the ids that they have used, as part of
+// batch n. It returns those that have changed.
+//
+// The grants themselves change, because a replica that restarts counts the reservations from them.
+func (t *Table) ReleaseUnusedIDs(n uint64) (lowered []request.Grant) {
+	for _, old := range t.Grants() {
+		g := old
+		g.IDs = t.idsAfterRevocation(&old)
+		if old.Rights != 0 || g.IDs == old.IDs {
+			continue
+		}
+
+		before := t.grants.reservation(&old)
+		after := t.grants.reservation(&g)
+		t.grants.reserved += after - before
+		t.grants.setManager(g.Name, t.grants.register.Managers[g.Name], before, after)
+
+		c := t.open([]byte(g.Name), nil, n)
+		c.grant = &g
+		c.clean = false
+		c.saved = false
+		lowered = append(lowered, g)
+	}
+	return lowered
+}
+
 // takesFromManager reports whether revoking a name that has no rights still has an effect. It does if a holder
 // manages the name, because the holder could otherwise dodge a revocation by briefly revoking the name itself.
 func (t *Table) takesFromManager(name string) bool {
@@ -76,7 +110,7 @@ func (t *Table) ChangeGrant(g request.Grant, manager string, n uint64, limit Lim
 	c := t.byName[g.Name]
 	old := t.GrantOf(g.Name)
 	if g.Rights == 0 {
-		g.IDs = old.IDs
+		g.IDs = t.idsAfterRevocation(&old)
 	}
 
 	before := t.grants.reservation(&old)

@@ -87,3 +87,16 @@ func (t *Table) Quotas() iter.Seq2[string, request.Quota] {
 
 // IDsOf returns how many client ids a name has used.
 func (t *Table) IDsOf(name string) int { return t.grants.ids[name] }
+
+// ReservedFor returns the number of entries that are reserved for a name.
+func (t *Table) ReservedFor(name string) int { return t.grants.reservation(new(t.GrantOf(name))) }
+
+// AdminIDsOf returns how many client ids of its own a key has used under the name "admin".
+func (t *Table) AdminIDsOf(key request.Key) int {
+	id := request.AdminID(key)
+	used := t.grants.register.UsedIDs[id]
+	if t.byName[id] != nil {
+		used++
+	}
+	return used
+}

@@ -1,6 +1,10 @@
 package register
 
-import "cmp"
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
 
 // OwnerKey returns the key of the system entry that holds the organisation of a client's name.
 func OwnerKey(name string) []byte { return append([]byte{'o'}, name...) }
@@ -18,4 +22,18 @@ func (r *Register) OrganisationOf(name string, read func(key []byte) ([]byte, bo
 		name = r.Managers[name]
 	}
 	return owner
+}
+
+// Followers returns the sorted names whose organisation follows that of a manager.
+func (r *Register) Followers(manager string) (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(r.Managers)) {
+		above := name
+		for range maxDelegations - 1 {
+			if above = r.Managers[above]; above == manager {
+				names = append(names, name)
+				break
+			}
+		}
+	}
+	return names
 }

@@ -111,3 +111,21 @@ func (r *Register) Preempts(old, g *request.Grant) bool {
 			((wanted.Name == g.Name && old.IDs == 0) || (wanted.Name != g.Name && wanted.Key == g.Key && old.Key != g.Key))
 	})
 }
+
+// PromisesElsewhere reports whether an open proposal is about to give the key of g to another name.
+func (r *Register) PromisesElsewhere(g *request.Grant) bool {
+	return slices.ContainsFunc(r.Proposals, func(p *Proposal) bool {
+		wanted := &p.Decoded.Grant
+		return p.State == request.ProposalOpen && wanted.Rights != 0 && wanted.Name != g.Name && wanted.Key == g.Key
+	})
+}
+
+// VoidGrantsOf voids the open proposals to grant a name, but not those to revoke it.
+func (r *Register) VoidGrantsOf(name string) {
+	for _, p := range r.Proposals {
+		if wanted := &p.Decoded.Grant; p.State == request.ProposalOpen && wanted.Rights != 0 && wanted.Name == name {
+			p.State = request.ProposalVoid
+			r.Changed = true
+		}
+	}
+}
