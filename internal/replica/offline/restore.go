@@ -260,6 +260,9 @@ func (f *founder) writeState(
 	if err := adopt(e, in); err != nil {
 		return err
 	}
+	if err := execution.CheckEndings(e, config.EncodeValues(in.Header.Latest()), c.Agreed); err != nil {
+		return err
+	}
 	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
 	undone := o.undone(e, in.Header, newer)
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.

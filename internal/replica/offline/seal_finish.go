@@ -390,6 +390,9 @@ func (f *finisher) describe(settings []byte) error {
 	if err != nil {
 		return err
 	}
+	if err := execution.CheckEndings(f.engine, settings, config.EncodeValues(next.Agreed())); err != nil {
+		return err
+	}
 	now.Epoch = next.Epoch
 	for _, line := range append(founding.Difference(now, next), founding.Revocations(now, next)...) {
 		if strings.HasPrefix(line, "warning: ") {
