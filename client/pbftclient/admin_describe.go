@@ -7,6 +7,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // This file describes proposals in words. Administrators base their decisions on these descriptions, and the author of
@@ -16,8 +17,8 @@ import (
 const unknownGrant = "replace the name's current grant, if it has one: the replicas have not confirmed that"
 
 // describeGrant describes a grant or a revocation. The argument now is the name's current grant, or zero if it has
-// none.
-func describeGrant(grant *Grant, now GrantInfo) []string {
+// none. desks is the organisation whose help desk the name would be with RightAdmin, if any.
+func describeGrant(grant *Grant, now GrantInfo, desks string) []string {
 	key := crypto.FormatPublicKey(grant.Key[:])
 	lines := []string{"revoke all rights of " + quoteName(grant.Name)}
 	if grant.Rights != 0 {
@@ -26,12 +27,7 @@ func describeGrant(grant *Grant, now GrantInfo) []string {
 	}
 
 	if grant.Rights&RightAdmin != 0 {
-		// The grant outlasts the present quorum, so both cases matter.
-		lines = append(lines, "while admin_quorum is 1, let it "+founding.HolderPower, fmt.Sprintf("with a higher "+
-			"quorum, let it grant all rights but admin to new names, with up to %d further client ids", grant.IDs))
-		if now.Name != "" {
-			lines = append(lines, "let it act as any client that this name has granted before")
-		}
+		lines = append(lines, describeHolder(grant, now, desks)...)
 	}
 
 	switch {
@@ -53,6 +49,24 @@ func describeGrant(grant *Grant, now GrantInfo) []string {
 
 	if now.Manager != "" {
 		lines = append(lines, "take the name away from "+quoteName(now.Manager)+", which has managed it so far")
+	}
+	return lines
+}
+
+// describeHolder describes what a grant of RightAdmin allows. The arguments are those of describeGrant.
+func describeHolder(grant *Grant, now GrantInfo, desks string) []string {
+	// The grant outlasts the present quorum, so both cases matter.
+	lines := []string{"while admin_quorum is 1, let it " + founding.HolderPower, fmt.Sprintf("with a higher "+
+		"quorum, let it grant all rights but admin to new names, with up to %d further client ids", grant.IDs)}
+	if desks != "" {
+		lines[1] = "let it grant all rights but admin to the names that " + desks + " manages itself, and revoke them"
+	}
+	if desks != "" && (now.Own || (now.Name == "" && rules.EndingOf(grant.Name) == desks)) {
+		lines = lines[1:]
+	}
+
+	if now.Name != "" {
+		lines = append(lines, "let it act as any client that this name has granted before")
 	}
 	return lines
 }

@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
-	"unicode/utf8"
 
 	"google.golang.org/grpc"
 
@@ -21,22 +18,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rules"
-)
-
-const (
-	// defaultIDs is the number of client ids that PlanGrant gives a name by default.
-	defaultIDs = 16
-
-	// holderIDs replaces defaultIDs for a grant of RightAdmin while admin_quorum is above 1. In that case, the number also
-	// limits the client ids that the holder may grant to others, and a single such grant would use up defaultIDs.
-	holderIDs = 256
-
-	// lookupTimeout limits the time that PlanGrant spends on finding the name's current grant.
-	lookupTimeout = 2 * time.Second
-
-	// grantsPerPage is the number of grants in a full page of a replica's list.
-	grantsPerPage = 1000
 )
 
 // A GrantInfo describes a name that has, or once had, a grant.
@@ -52,6 +33,10 @@ type GrantInfo struct {
 
 	// Organisation is the organisation whose removal revokes the name. It is empty or "none" if there is none.
 	Organisation string
+
+	// Own is set if that organisation grants and revokes the name without a vote, as north does erp@north. Barred is set
+	// if a vote has revoked such a name, so that it takes another vote to grant it again.
+	Own, Barred bool
 }
 
 // NewGrant returns a grant of rights to the holder of a public key, which is written as "pbft key" prints it. Its IDs
@@ -131,119 +116,7 @@ func grantInfo(x *pbftv1.Grant) GrantInfo {
 		IDs:          x.GetClientIds(),
 		Manager:      x.GetManager(),
 		Organisation: x.GetOrganisation(),
+		Own:          x.GetOwn(),
+		Barred:       x.GetBarred(),
 	}
-}
-
-// planGrant implements Client.PlanGrantFor.
-func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (*Plan, error) {
-	if adm.o.Signer == nil {
-		return nil, errNoKey
-	}
-
-	useDefault := g.IDs == 0 && g.Rights != 0
-	if useDefault {
-		g.IDs = defaultIDs
-	}
-	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
-		return nil, markedError{error: err, mark: ErrInvalid}
-	}
-	if err := rules.CheckNames(organisation); err != nil && organisation != "" && organisation != rules.Nobody {
-		return nil, markedError{error: err, mark: ErrInvalid}
-	}
-
-	// The client knows whether several administrators must approve only once it has heard from the cluster.
-	if err := adm.cluster.awaitLimits(ctx); err != nil {
-		return nil, err
-	}
-	several := adm.ids.standing().several
-	if several && useDefault && g.Rights&RightAdmin != 0 {
-		g.IDs = holderIDs
-	}
-
-	return withView(ctx, adm.cluster, func(ctx context.Context, view *clusterview.View) (*Plan, error) {
-		ctx, cancel := clusterview.WithTrips(ctx, lookupTimeout, clusterview.AskTrips, view.Dialer.Pool.RoundTrip)
-		defer cancel()
-
-		plan := &Plan{Grant: &g, Replica: -1, note: request.Note{Organisation: organisation}}
-		wanted := GrantInfo{Name: g.Name, Key: crypto.FormatPublicKey(g.Key[:]), Rights: g.Rights, IDs: g.IDs}
-		now, agreeing := lookUpGrant(ctx, view, wanted)
-		wanted.Organisation = cmp.Or(organisation, now.Organisation)
-
-		// The request is skipped only if a quorum reports the grant, because f+1 voters could be f liars and one that
-		// has missed a revocation.
-		alreadyGranted := g.Rights != 0 && now == wanted && view.Voters().Decide(agreeing)
-		if several && alreadyGranted && isAdmin(view) {
-			plan.Unneeded = true
-			return plan, nil
-		}
-
-		plan.Changes = describeGrant(&g, now)
-		plan.op = g.AppendOp(nil)
-
-		// A name without a current organisation goes to the caller's by default, and the description must say so.
-		owners := view.Found.Owners()
-		if organisation == "" && now.Organisation != rules.Nobody && !owners.Has(now.Organisation) {
-			wanted.Organisation = owners[publicKey(view.Dialer.Key)]
-		}
-		plan.Changes = append(plan.Changes, describeOwner(&g, wanted.Organisation, now)...)
-
-		var open []Proposal
-		if several && g.Rights != 0 && isAdmin(view) {
-			open, _ = adm.proposals(ctx, false) // If this fails, the other approvers still see the proposed spaces.
-		}
-		plan.Changes = slices.Concat(plan.Changes, describeAccess(&g, spacesOf(ctx, view), grantsOf(ctx, view), open),
-			nameWarnings(&g, wanted.Organisation, owners), adviseUpdate(compareGrants(now, &g)))
-		if agreeing == 0 && g.Rights != 0 {
-			plan.Changes = append(plan.Changes, fmt.Sprintf("warning: the rights %s and %d client ids %s",
-				g.Rights, g.IDs, unknownGrant))
-		}
-		return plan, nil
-	})
-}
-
-// isAdmin reports whether the view's last resolution lists the client's key under admins.
-func isAdmin(v *clusterview.View) bool {
-	latest, err := v.Found.Latest()
-	return err == nil && slices.Contains(latest.Config.Admins, publicKey(v.Dialer.Key))
-}
-
-// lookUpGrant returns the current grant for wanted.Name, or zero if there is none, and the f+1 or more voters that
-// report it. If that grant equals wanted, it waits until a quorum reports it. The set is empty if the grant could not
-// be determined, for example because the key lacks RightRead.
-func lookUpGrant(ctx context.Context, view *clusterview.View, wanted GrantInfo) (now GrantInfo, agreeing quorum.Set) {
-	if view.Resolve(ctx, clusterview.AskTimeout) != nil {
-		return now, 0
-	}
-
-	_, last := utf8.DecodeLastRuneInString(wanted.Name)
-	query := listGrants(wanted.Name[:len(wanted.Name)-last]) // Start listing shortly before the name.
-	ask := func(ctx context.Context, i int) (GrantInfo, error) {
-		page, err := clusterview.AskOne(ctx, view, i, query)
-		list := page.GetGrants()
-		if k := slices.IndexFunc(list, func(x *pbftv1.Grant) bool { return x.GetName() == wanted.Name }); k >= 0 {
-			return grantInfo(list[k]), nil
-		}
-
-		// A full page that ends before the name does not show that the name has no grant.
-		if len(list) >= grantsPerPage && list[len(list)-1].GetName() < wanted.Name {
-			err = errors.New("the name is not on the first page")
-		}
-		return GrantInfo{}, err
-	}
-
-	var tally quorum.Tally[GrantInfo]
-	for a := range quorum.Poll(ctx, view.Voters(), ask) {
-		if a.Err != nil {
-			continue
-		}
-		if same := tally.Add(a.Replica, a.Value); view.Voters().Vouch(same) {
-			now = a.Value
-			agreeing = same
-			wanted.Organisation = a.Value.Organisation
-		}
-		if agreeing != 0 && (now != wanted || view.Voters().Decide(agreeing)) {
-			break
-		}
-	}
-	return now, agreeing
 }

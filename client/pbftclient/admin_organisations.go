@@ -191,29 +191,18 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 			lines = slices.Insert(lines, 0, "warning: the clients of "+name+" are not revoked")
 		}
 	}
-	if leaves == "" && len(added)+len(gone) == 0 {
+	abandoned := abandonedClients(from, to, leaves)
+	if leaves == "" && len(added)+len(gone) == 0 && abandoned == nil {
 		return nil
 	}
 
 	all, err := grants()
 	if err != nil { // A holder can bring this about by granting all the time, so it must not prevent the change.
-		return append(lines, "warning: the replicas have not confirmed the current clients, so they were not checked")
+		return append(lines, unconfirmedClients)
 	}
 
 	list := func(what string, chosen func(GrantInfo) bool) {
-		var names []string
-		for _, g := range all {
-			if g.Rights != 0 && chosen(g) {
-				names = append(names, quoteName(g.Name))
-			}
-		}
-
-		if most := 20; len(names) > most {
-			names = append(names[:most], fmt.Sprintf("and %d more in \"pbft grants\"", len(names)-most))
-		}
-		if len(names) > 0 {
-			lines = append(lines, what+": "+strings.Join(names, ", "))
-		}
+		lines = append(lines, listClients(what, all, chosen)...)
 	}
 
 	revoked := func(g GrantInfo) bool { return leaves != "" && g.Organisation == leaves }
@@ -224,7 +213,30 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 	list("warning: the keys of these clients become administrators", func(g GrantInfo) bool {
 		return slices.Contains(added, g.Key)
 	})
+	if abandoned != nil {
+		list("warning: an administrator who goes could grant these clients alone, and they keep their rights", abandoned)
+	}
 	return lines
+}
+
+const unconfirmedClients = "warning: the replicas have not confirmed the current clients, so they were not checked"
+
+// listClients returns a line that lists the chosen clients among those that have rights, unless there are none.
+func listClients(what string, all []GrantInfo, chosen func(GrantInfo) bool) []string {
+	var names []string
+	for _, g := range all {
+		if g.Rights != 0 && chosen(g) {
+			names = append(names, quoteName(g.Name))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+
+	if most := 20; len(names) > most {
+		names = append(names[:most], fmt.Sprintf("and %d more in \"pbft grants\"", len(names)-most))
+	}
+	return []string{what + ": " + strings.Join(names, ", ")}
 }
 
 // describeOwner says which organisation a grant or a revocation concerns. now is as for describeGrant.

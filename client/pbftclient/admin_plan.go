@@ -190,9 +190,17 @@ func planEdit(ctx context.Context, view *clusterview.View, names namesSource, ed
 	plan.Changes = append(plan.Changes, m.chargeWarnings(ctx, &next)...)
 	plan.Changes = append(plan.Changes, m.indispensableWarnings(&next)...)
 	plan.Changes = append(plan.Changes, names.warnings(m.Config, &next)...)
+	plan.Changes = append(plan.Changes, describeRaise(grantsOf(ctx, view), m.Config, &next)...)
 
 	plan.op = (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
 	plan.removesCaller = !slices.Contains(next.Admins, m.own)
+
+	// The rules in force would let a raise that is blocked collect approvals, and refuse only the last one.
+	if raisesToOwnClients(m.Config, &next) && next.Organisations != "" {
+		if predicted, _ := rehearse(ctx, view, plan.note.Wrap(plan.op)); predicted.rejection != "" {
+			plan.refusal = &RejectedError{predicted.rejection}
+		}
+	}
 	return plan, nil
 }
 

@@ -17,7 +17,7 @@ import (
 //
 // The replicas only know requests that replace everything, so an update must not be applied once its premise has
 // changed. From the moment that it is a proposal, the rules see to that: another change of the same name or prefix
-// makes it void. The client covers the time until then.
+// makes it void. The client covers the time until then, unless the rules let a grant cite its name's revision.
 type premise struct {
 	subject       string // subject names the grant or the space in errors.
 	client        string // client is the name of the grant, or empty for a space.
@@ -30,19 +30,22 @@ type auditedValues map[string]string
 
 func grantPremise(now, wanted GrantInfo) *premise {
 	values := func(g GrantInfo) auditedValues {
+		if g.Rights == 0 {
+			return auditedValues{"key": "", "rights": "", "ids": "", "organisation": ""}
+		}
 		return auditedValues{
 			"key": g.Key, "rights": g.Rights.String(), "ids": fmt.Sprint(g.IDs), "organisation": g.Organisation,
 		}
 	}
 
 	return &premise{
-		subject: "the grant of " + quoteName(now.Name),
-		client:  now.Name,
+		subject: "the grant of " + quoteName(wanted.Name),
+		client:  wanted.Name,
 		before:  values(now),
 		after:   values(wanted),
 		read: func(ctx context.Context, adm *admin) (auditedValues, error) {
-			g, err := adm.confirmedGrant(ctx, now.Name)
-			return values(g), err
+			g, err := adm.confirmedGrant(ctx, wanted.Name)
+			return values(g.GrantInfo), err
 		},
 	}
 }

@@ -118,7 +118,7 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 		case proposal.Change != nil:
 			a.reviewChange(ctx, review, a.base(proposal.Change, history), grants)
 		default:
-			reviewGrant(review, grants)
+			reviewGrant(review, grants, a.Config.RulesVersion)
 			if proposal.State == ProposalOpen {
 				review.Changes = slices.Concat(review.Changes, describeAccess(proposal.Grant, spaces, grants, a.proposals),
 					nameWarnings(proposal.Grant, proposal.Organisation, review.Organisations))
@@ -140,13 +140,14 @@ func (a *agenda) reviewChange(ctx context.Context, r *Review, base *config.Confi
 	case base != nil && r.State == ProposalOpen:
 		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
 			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next),
-			a.chargeWarnings(ctx, next), a.indispensableWarnings(next), a.names.warnings(base, next))
+			a.chargeWarnings(ctx, next), a.indispensableWarnings(next), a.names.warnings(base, next),
+			describeRaise(grants, base, next))
 	default:
 		r.Changes = append(describeChange(base, next), founding.Revocation(r.Organisation)...)
 	}
 }
 
-func reviewGrant(r *Review, grants grantSource) {
+func reviewGrant(r *Review, grants grantSource, version uint64) {
 	// Only an open proposal is compared with the name's current grant, which says nothing about what a closed one
 	// replaced.
 	var now GrantInfo
@@ -163,8 +164,8 @@ func reviewGrant(r *Review, grants grantSource) {
 		}
 	}
 
-	r.Changes = slices.Concat(describeGrant(r.Grant, now), describeOwner(r.Grant, r.Organisation, now), doubts,
-		compareGrants(now, r.Grant))
+	r.Changes = slices.Concat(describeGrant(r.Grant, now, deskOf(r.Organisation, r.Organisations, version)),
+		describeOwner(r.Grant, r.Organisation, now), describeBar(r.Grant, now, true), doubts, compareGrants(now, r.Grant))
 }
 
 // A grantSource returns the cluster's grants, which it fetches when they are first needed.

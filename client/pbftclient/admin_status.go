@@ -219,7 +219,12 @@ func (adm *admin) waitHealthy(ctx context.Context) (*Status, error) {
 			return s, markedError{error: s.Unconfirmed, mark: ErrUnhealthy}
 		}
 		if s.refused() {
-			err := errors.New("the cluster refuses this key: the status of all replicas needs the metrics or the read right")
+			errs := map[int]error{}
+			for _, r := range s.Replicas {
+				errs[r.Index] = r.Err
+			}
+			err := errors.New("the cluster refuses this key: the status of all replicas needs the metrics or the read right" +
+				clusterview.Remedy(quorum.NewVoters(s.Voters...), errs))
 			return s, markedError{error: err, mark: ErrRefused}
 		}
 

@@ -3,7 +3,6 @@ package pbftclient
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -13,13 +12,17 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// A GrantUpdate names the parts of an existing grant that are to change. A zero field keeps its current value.
+// A GrantUpdate names the parts of a grant that are to change. A zero field keeps its current value.
 type GrantUpdate struct {
 	Name         string
 	Key          string // Key is the new public key, as "pbft key" prints it.
 	Rights       Rights // Rights replaces all the current rights.
 	IDs          uint32 // IDs is the new limit on client ids.
 	Organisation string // Organisation is the name's new organisation, or "none".
+
+	// Create lets an update that has a Key grant a name that has no grant. A new name gets [RightSubmit] unless Rights
+	// is set, and a revoked one needs Rights. Without Create, a misspelt name is an error.
+	Create bool
 }
 
 // A SpaceUpdate names the settings of an existing [Space] that are to change. A zero field keeps its current value.
@@ -30,18 +33,50 @@ type SpaceUpdate struct {
 	Compact *bool
 }
 
-func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, error) {
-	if adm.o.Signer == nil {
-		return nil, errNoKey
+// planKey prepares a GrantUpdate that has a key, and may create its name.
+func (adm *admin) planKey(ctx context.Context, u GrantUpdate) (*Plan, error) {
+	grant, err := NewGrant(u.Name, u.Key, cmp.Or(u.Rights, RightSubmit))
+	if err != nil {
+		return nil, err
+	}
+	grant.IDs = u.IDs
+	if u.Rights != 0 {
+		return adm.planGrant(ctx, grant, u.Organisation, nil)
 	}
 
+	if err := adm.checkGrant(grant, u.Organisation); err != nil {
+		return nil, err
+	}
 	now, err := adm.confirmedGrant(ctx, u.Name)
 	if err != nil {
 		return nil, err
 	}
+
+	// The cluster does not remember a revoked name's rights, and even the default could be more than it had.
+	if now.Name != "" && now.Rights == 0 {
+		return nil, &RejectedError{Reason: quoteName(u.Name) + " was revoked, so it has no rights to keep: name them " +
+			`with --rights; "pbft audit" shows those that it had`}
+	}
+	grant.Rights = cmp.Or(now.Rights, RightSubmit)
+	return adm.planGrant(ctx, grant, u.Organisation, &now)
+}
+
+func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, error) {
+	if adm.o.Signer == nil {
+		return nil, errNoKey
+	}
+	if u.Create && u.Key != "" {
+		return adm.planKey(ctx, u)
+	}
+
+	current, err := adm.confirmedGrant(ctx, u.Name)
+	if err != nil {
+		return nil, err
+	}
+	now := current.GrantInfo
 	if now.Rights == 0 {
 		return nil, &RejectedError{Reason: quoteName(u.Name) + " has no grant to update, because it was revoked or " +
-			`never granted; use "pbft grant" with --rights, and without --update`}
+			`never granted; use "pbft grant" with a key and --rights, and without --update`}
 	}
 
 	grant, err := NewGrant(u.Name, cmp.Or(u.Key, now.Key), cmp.Or(u.Rights, now.Rights))
@@ -65,9 +100,8 @@ func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, er
 	if err != nil {
 		return nil, err
 	}
-	wanted.Organisation = cmp.Or(organisation, now.Organisation)
 
-	p, err := adm.planGrant(ctx, grant, organisation)
+	p, err := adm.planGrant(ctx, grant, organisation, &current)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +109,6 @@ func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, er
 	// The comparison warns of values that may be replaced unintentionally, but an update changes only what its caller
 	// names.
 	p.Changes = slices.DeleteFunc(p.Changes, isComparison)
-	p.premise = grantPremise(now, wanted)
 	return p, nil
 }
 
@@ -128,31 +161,6 @@ func checkHoldersOrganisation(ctx context.Context, v *clusterview.View, wanted G
 		}
 	}
 	return nil
-}
-
-// confirmedGrant returns a name's grant, which has no rights if there is none. A quorum must report it, because f+1
-// voters could be f liars and one that has missed a revocation.
-func (adm *admin) confirmedGrant(ctx context.Context, name string) (GrantInfo, error) {
-	for range listingRounds {
-		all, err := adm.grants(ctx)
-		if errors.Is(err, ErrRefused) {
-			return GrantInfo{}, &RefusedError{Reason: "UNAUTHENTICATED", Message: "an update has to read the current " +
-				"grant, which needs the read right; without it, give the key, --rights and --ids in place of --update"}
-		}
-		i := slices.IndexFunc(all, func(g GrantInfo) bool { return g.Name == name })
-		if err != nil || i < 0 {
-			return GrantInfo{}, err
-		}
-
-		confirmed, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (bool, error) {
-			now, agreeing := lookUpGrant(ctx, v, all[i])
-			return now == all[i] && v.Voters().Decide(agreeing), nil
-		})
-		if err != nil || confirmed {
-			return all[i], err
-		}
-	}
-	return GrantInfo{}, fmt.Errorf(`no quorum confirms the current grant of %s; see "pbft status"`, quoteName(name))
 }
 
 func (adm *admin) planSpaceUpdate(ctx context.Context, u SpaceUpdate) (*Plan, error) {

@@ -38,7 +38,7 @@ func (c *Client) Membership(ctx context.Context) (*Membership, error) {
 }
 
 // Grants returns the grants on which f+1 replicas agree, sorted by name. It includes the names whose grants have been
-// revoked. If the client has a key, it needs [RightRead].
+// revoked. If the client has a key, it needs [RightRead] or [RightAdmin].
 func (c *Client) Grants(ctx context.Context) ([]GrantInfo, error) {
 	return c.admin.grants(ctx)
 }
@@ -80,27 +80,31 @@ func (c *Client) PlanEdit(ctx context.Context, edit Edit, force bool) (*Plan, er
 	return c.admin.planEdit(ctx, edit, force)
 }
 
-// PlanGrant prepares a grant or, if g.Rights is 0, the revocation of g.Name. If g.IDs is 0, the name gets 16 client
-// ids, or 256 if it is granted [RightAdmin] while admin_quorum is above 1. The grant replaces everything that the name
-// has; to change only a part, use [Client.PlanGrantUpdate].
+// PlanGrant prepares a grant or, if g.Rights is 0, the revocation of g.Name. If g.IDs is 0, the name keeps its
+// number of client ids. A new name then gets 16, or 256 if that number limits what a holder of [RightAdmin] may hand
+// out. g.Rights replaces the name's rights; to keep them, use [Client.PlanGrantUpdate].
+//
+// From rules_version 10 on, a name such as erp@north is granted and revoked at once by its own organisation, and the
+// cluster refuses a grant if the name has changed since the plan was made.
 //
 // While admin_quorum is above 1, the plan is unneeded if the administrators have already made exactly this grant.
 func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
-	return c.admin.planGrant(ctx, g, "")
+	return c.admin.planGrant(ctx, g, "", nil)
 }
 
 // PlanGrantFor is like [Client.PlanGrant], but gives the name to an organisation, or to "none". By default, the name
 // keeps its organisation, or else gets that of the caller. Only an administrator can choose another.
 func (c *Client) PlanGrantFor(ctx context.Context, g Grant, organisation string) (*Plan, error) {
-	return c.admin.planGrant(ctx, g, organisation)
+	return c.admin.planGrant(ctx, g, organisation, nil)
 }
 
-// PlanGrantUpdate prepares to change the named parts of an existing grant, and to keep the others. The caller must be
-// able to read the grants. A name that has a [GrantInfo.Manager] can be updated only by that manager.
+// PlanGrantUpdate prepares to change the named parts of a grant, and to keep the others. A name that has a
+// [GrantInfo.Manager] can be updated only by that manager. An administrator takes it over with [GrantUpdate.Create].
 //
 // If the grant changes before the plan is applied, [Client.Apply] returns a [RejectedError]. If it is replaced while
-// the proposal waits for approvals, the proposal becomes void. An update that needs no approval can still undo a change
-// that is ordered while its own request is on its way. From rules_version 3 on, Apply reports that with an error.
+// the proposal waits for approvals, the proposal becomes void. Before rules_version 10, an update that needs no
+// approval can still undo a change that is ordered while its own request is on its way. From version 3 on, Apply
+// reports that with an error.
 func (c *Client) PlanGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, error) {
 	return c.admin.planGrantUpdate(ctx, u)
 }
@@ -155,7 +159,7 @@ func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
 
 // Grant gives the holder of a key rights under a name, or revokes them, starting with the next batch. The
 // client's own key must be listed under admins in the configuration, or have [RightAdmin]. From rules_version 3 on, any
-// key may also revoke its own name.
+// key may also revoke its own name. Unlike a plan, g replaces whatever the name has when the request is executed.
 //
 // If the request was executed but the grant has not taken effect, Grant returns the result together with an
 // [*ApplicationError]. That includes a grant that is waiting for the approval of other administrators, for which

@@ -128,3 +128,27 @@ func TestNoProposalOutlivesARevocationThatOvertakesIt(t *testing.T) {
 		}
 	})
 }
+
+func TestAPlanCannotUndoALaterChangeOfItsName(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		ctx := t.Context()
+		u := updater{Client: replicatest.StartSigned(t, 4, "rules_version: 10").AdminClient(), t: t}
+		key, err := pbftclient.NewKey(filepath.Join(t.TempDir(), "shop.pem"), "shop")
+		u.check(err)
+		whole, err := pbftclient.NewGrant("shop", key, pbftclient.RightRead)
+		u.check(err)
+
+		create := pbftclient.GrantUpdate{Name: "shop", Key: key, Create: true}
+		stale := []*pbftclient.Plan{u.plan(u.PlanGrantUpdate(ctx, create))}
+		u.apply(u.PlanGrant(ctx, whole))
+		stale = append(stale, u.plan(u.PlanGrant(ctx, whole)),
+			u.plan(u.PlanGrantUpdate(ctx, pbftclient.GrantUpdate{Name: "shop", IDs: 32})))
+		u.apply(u.PlanGrantUpdate(ctx, pbftclient.GrantUpdate{Name: "shop", Rights: pbftclient.RightQuery}))
+
+		for _, p := range stale {
+			if _, err := u.Apply(ctx, p); !errors.As(err, new(*pbftclient.RejectedError)) {
+				t.Errorf("%q: got %v, want a rejection", p.Changes, err)
+			}
+		}
+	})
+}

@@ -42,8 +42,8 @@ func Harmless(r rune) bool {
 
 // ShellWord quotes s, if necessary, so that a shell reads it as a single word.
 func ShellWord(s string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,"
-	if s != "" && strings.Trim(s, plain) == "" {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,@"
+	if s != "" && strings.Trim(s, plain) == "" && s[0] != '@' { // PowerShell expands a word that begins with @.
 		return s
 	}
 	if platform.Windows && fitsDoubleQuotes(s) { // cmd.exe knows no other quotes.

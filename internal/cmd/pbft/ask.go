@@ -73,8 +73,12 @@ func checkQuorum(answers []statusAnswer) error {
 	quorum := max(uint64(voters.Quorum()), claimed)
 	switch {
 	case got == 0 && denied > 0:
+		errs := map[int]error{}
+		for i, a := range answers {
+			errs[i] = a.Err
+		}
 		return fmt.Errorf("%d of %d replicas refuse this client's key, and none reported its status: "+
-			"use a key with the metrics or the read right", denied, len(answers))
+			"use a key with the metrics or the read right%s", denied, len(answers), clusterview.Remedy(voters, errs))
 	case got == 0:
 		return fmt.Errorf("none of the %d replicas answered", len(answers))
 	case got < int(quorum):

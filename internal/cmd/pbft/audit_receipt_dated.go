@@ -99,7 +99,7 @@ func (p *program) reportDated(cfg *config.Config, proof datedProof, asJSON bool)
 	p.warnOfNewcomers(cfg, len(proof.signers))
 	p.warnOfEarlyClocks(proof.dates)
 
-	b := bytes.NewBuffer(describeReceipt(proof.receipt, proof.signers))
+	b := bytes.NewBuffer(describeReceipt(cfg, proof.receipt, proof.signers))
 	fmt.Fprintf(b, "certainly executed by: %s\n", proof.dates.ExecutedBy)
 	if proof.dates.EarlyClocks != "" {
 		fmt.Fprintf(b, "  the signers' clocks say %s, which is too early for the agreed time\n", proof.dates.EarlyClocks)
@@ -115,7 +115,7 @@ func (p *program) reportDated(cfg *config.Config, proof datedProof, asJSON bool)
 	out := struct {
 		receiptJSON
 		datesJSON
-	}{receiptJSON: receiptAsJSON(proof.receipt, proof.signers), datesJSON: proof.dates}
+	}{receiptJSON: receiptAsJSON(cfg, proof.receipt, proof.signers), datesJSON: proof.dates}
 	return p.report(asJSON, out, b.Bytes())
 }
 

@@ -31,7 +31,8 @@ func (p *program) verifyCommand() *cobra.Command {
 		Long: `verify checks a receipt against the replicas' keys in the configuration, and prints
 what it proves. A valid receipt is signed by f+1 voters, so at least one signer is
 correct. The command makes no connections. If FILE is -, it reads standard input. An
-operation or a result that is not one line of printable text is shown in base64.
+operation or a result that is not one line of printable text is shown in base64. If
+the client's name proves its organisation, as erp@north does, verify prints that too.
 
 FILE may also hold a signed answer to a read, which needs a quorum, or the JSON
 response to a call with "prove": true. For a dated receipt, verify also prints the time
@@ -91,7 +92,7 @@ func (p *program) verifyReceipt(cfg *config.Config, name string, r *pbftv1.Recei
 	}
 
 	p.warnOfNewcomers(cfg, len(signers))
-	return p.report(asJSON, receiptAsJSON(r, signers), describeReceipt(r, signers))
+	return p.report(asJSON, receiptAsJSON(cfg, r, signers), describeReceipt(cfg, r, signers))
 }
 
 // receiptJSON is the output of verify --json for a valid receipt.
@@ -107,9 +108,11 @@ type receiptJSON struct {
 	Base64    string  `json:"operation_base64"`
 	NoResult  bool    `json:"no_result,omitempty"`
 	resultJSON
+
+	Organisation string `json:"organisation,omitempty"`
 }
 
-func receiptAsJSON(r *pbftv1.Receipt, signers []int) receiptJSON {
+func receiptAsJSON(cfg *config.Config, r *pbftv1.Receipt, signers []int) receiptJSON {
 	return receiptJSON{
 		Valid:      true,
 		Signers:    signers,
@@ -122,6 +125,8 @@ func receiptAsJSON(r *pbftv1.Receipt, signers []int) receiptJSON {
 		Base64:     base64.StdEncoding.EncodeToString(r.GetOp()),
 		NoResult:   request.LacksResult(r.GetTombstone().GetDigest()),
 		resultJSON: resultAsJSON(r.GetResult(), r.GetTombstone() != nil, r.GetTombstone().GetDigest()),
+
+		Organisation: pbftclient.ProvenOrganisation(cfg, r.GetClient()),
 	}
 }
 
@@ -157,11 +162,14 @@ func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	}
 }
 
-func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
+func describeReceipt(cfg *config.Config, r *pbftv1.Receipt, signers []int) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "valid: signed by replicas %s\n", strings.Trim(fmt.Sprint(signers), "[]"))
-	fmt.Fprintf(&b, "client: %s\nnumber: %d\nn: %d\nepoch: %d\n",
-		escape.Printable(r.GetClient()), r.GetNumber(), r.GetN(), r.GetEpoch())
+	fmt.Fprintf(&b, "client: %s\n", escape.Printable(r.GetClient()))
+	if organisation := pbftclient.ProvenOrganisation(cfg, r.GetClient()); organisation != "" {
+		fmt.Fprintf(&b, "organisation: %s\n", organisation)
+	}
+	fmt.Fprintf(&b, "number: %d\nn: %d\nepoch: %d\n", r.GetNumber(), r.GetN(), r.GetEpoch())
 	if r.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
 		fmt.Fprintln(&b, "kind:", administrativeKind(r))
 	}

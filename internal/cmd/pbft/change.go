@@ -139,6 +139,8 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	}
 
 	switch {
+	case report.Status == "rejected" && *x.dryRun && x.After != nil && x.After.RulesVersion > x.Before.RulesVersion:
+		err = cmp.Or(p.showChanges(x, "dry run: the cluster would refuse this. Otherwise, it would:"), err)
 	case err != nil:
 		err = p.howToFindOut(err)
 	case *x.dryRun:
@@ -214,6 +216,11 @@ func (p *program) showDryRun(x *change, e pbftclient.Effect) error {
 		head = fmt.Sprintf("dry run: the proposal would have %d of %d approvals. Once it has all of them, it would:",
 			w.Approvals, w.Needed)
 	}
+	return p.showChanges(x, head)
+}
+
+// showChanges prints the description of a change below a heading.
+func (p *program) showChanges(x *change, head string) error {
 	for _, line := range x.Changes {
 		head += "\n  " + printable(line)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/redact"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
@@ -35,9 +36,10 @@ func (p *program) grantCommand() *cobra.Command {
 begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints. The command needs an
 administrator's key, or the admin right.
 
-To change an existing client, add --update, and name only what is to change: its key,
---rights, --ids or --org. Without --update, a key is required, and the grant replaces
-the old one: --rights and --ids return to their defaults, but the organisation stays.
+Whatever you do not name stays as it is, so a new key keeps the name's rights. A new
+name gets the right submit and 16 client ids, and a revoked name needs --rights. With
+--update, or without a key, the command refuses a name that has no grant, so that a
+typo cannot create one.
 
 For a client of your own, such as a proxy, --key-file creates the key and grants it in
 one step. If FILE exists, its key is used, so the command can be repeated.
@@ -46,20 +48,23 @@ The rights are submit (write and query), read (see everything) and admin (grant 
 revoke). These parts of read can also be granted alone: query (read from the
 application), events, history (all requests and results), metrics and backup.
 
-If admin_quorum is above 1, an administrator's grant is a proposal: the command prints
-its id, and exits with code 10. A client with the admin right needs no approval, but
-cannot pass that right on, and can only add new names or change those that it has
-granted. Its own --ids limits the total number of client ids that it may hand out, and
-defaults to 256 instead of 16. Only administrators can use --org.`,
-		Example: p.names.Example("grant web --key-file web.pem --rights submit"),
+A name that ends in @ and an organisation, such as erp@north, belongs to that
+organisation. Its administrators grant it at once, and nobody else can. They can
+delegate this to a help desk, which is such a name with the admin right.
+
+If admin_quorum is above 1, an administrator's grant of any other name is a proposal:
+the command prints its id, and exits with code 10. Only administrators can use --org.
+See docs/keys.md.`,
+		Example: p.names.Example("grant web --key-file web.pem"),
 		Args:    o.checkArgs,
 	}
 
 	fs := cmd.Flags()
-	fs.BoolVar(&o.update, "update", false, "change only what is named, and keep the rest of the name's grant")
+	fs.BoolVar(&o.update, "update", false, "refuse a name that has no grant, instead of creating it")
 	fs.StringVar(&o.keyFile, "key-file", "", "grant the key in `FILE`, and first create it if it does not exist")
-	fs.StringVar(&o.rights, "rights", "submit,read", "what the client may do, as a `LIST` of the rights above")
-	fs.Uint32Var(&o.ids, "ids", 16, "the `NUMBER` of client ids that it may use")
+	fs.StringVar(&o.rights, "rights", "", "what the client may do, as a `LIST` of the rights above "+
+		"(default: its current ones, or else submit)")
+	fs.Uint32Var(&o.ids, "ids", 0, "the `NUMBER` of client ids that it may use (default: its current one, or else 16)")
 	fs.StringVar(&o.owner, "org", "", "the `NAME` of the organisation that the client belongs to, or none "+
 		"(default: its current one, or else yours)")
 	o.changeOptions = defineChange(cmd).withReason(cmd)
@@ -70,16 +75,7 @@ defaults to 256 instead of 16. Only administrators can use --org.`,
 		if err != nil {
 			return err
 		}
-		if o.update {
-			return p.updateGrant(ctx, c, named, o.changeOptions)
-		}
-
-		g, err := pbftclient.NewGrant(named.Name, named.Key, named.Rights)
-		if err != nil {
-			return err
-		}
-		g.IDs = named.IDs
-		return p.grant(ctx, c, g, o.owner, o.changeOptions)
+		return p.grant(ctx, c, named, o.changeOptions)
 	})
 	return cmd
 }
@@ -97,21 +93,19 @@ func (o *grantOptions) checkArgs(cmd *cobra.Command, args []string) error {
 	switch {
 	case o.given("key-file"):
 		return cli.Args(1, 1, "only a name with --key-file")(cmd, args)
-	case !o.update:
-		return cli.Args(2, 2, "a name and a key, or a name and --update")(cmd, args)
 	case len(args) == 1 && !o.given("rights") && !o.given("ids") && o.owner == "":
-		return cli.Misused(errors.New("--update needs something to change: a key, --key-file, --rights, --ids or --org"))
+		return cli.Misused(errors.New("give a name and a key, or something to change: --key-file, --rights, --ids or --org"))
 	case len(args) == 2 && args[1] == "": // A script's "$(pbft key …)" has failed, and the old key would stay valid.
 		return cli.Misused(errors.New("the key is empty; leave it out to keep the current one"))
 	}
 	return cli.Args(1, 2, "a name and at most one key")(cmd, args)
 }
 
-// namedGrant returns the values on the command line. Without --update, they include the default rights.
+// namedGrant returns the values on the command line.
 func (p *program) namedGrant(c *cluster, o *grantOptions, args []string) (named pbftclient.GrantUpdate, err error) {
-	named = pbftclient.GrantUpdate{Name: args[0], Organisation: o.owner}
+	named = pbftclient.GrantUpdate{Name: args[0], Organisation: o.owner, Create: !o.update}
 
-	if o.given("rights") || !o.update {
+	if o.given("rights") {
 		named.Rights, err = request.ParseRights(o.rights)
 		if err != nil {
 			return named, cli.Misused(fmt.Errorf("--rights: %w", err))
@@ -134,29 +128,34 @@ func (p *program) namedGrant(c *cluster, o *grantOptions, args []string) (named 
 	return named, err
 }
 
-// updateGrant changes the named parts of a grant.
-func (p *program) updateGrant(ctx context.Context, c *cluster, u pbftclient.GrantUpdate, o *changeOptions) error {
+// grant sets the named parts of a grant.
+func (p *program) grant(ctx context.Context, c *cluster, u pbftclient.GrantUpdate, o *changeOptions) error {
 	client, err := c.keyedAdmin()
 	if err != nil {
 		return err
 	}
 
-	planning, cancel := c.withTimeout(ctx, changeTimeout)
+	planning, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
 	plan, err := client.PlanGrantUpdate(planning, u)
 	if err != nil {
 		return err
 	}
 
-	text := func(pbftclient.Effect) string {
+	text := func(e pbftclient.Effect) string {
 		outcome := "updated"
-		if plan.Unneeded {
+		switch mayCreate := u.Create && u.Key != ""; {
+		case mayCreate && plan.Unneeded:
+			return escape.Printable(u.Name) + ": already granted, so there is nothing to propose"
+		case mayCreate:
+			return escape.Printable(u.Name) + ": " + e.Message
+		case plan.Unneeded:
 			outcome = "nothing to change"
 		}
 		return fmt.Sprintf("%s: %s; it has the rights %s and %d client ids",
 			escape.Printable(u.Name), outcome, plan.Grant.Rights, plan.Grant.IDs)
 	}
-	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: text})
+	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: grantTimeout, text: text})
 }
 
 // keyToGrant returns the public key in file, and first creates a key for name there if necessary. A dry run creates
@@ -167,6 +166,7 @@ func (p *program) keyToGrant(c *cluster, file, name string, dryRun bool) (string
 	case c.key == nil:
 		return "", errNoAdmins
 	case !errors.Is(err, fs.ErrNotExist) || file == "" || strings.HasSuffix(file, ".pub"): // People share such files.
+		p.warnOfOtherName(file, name)
 		return crypto.FormatPublicKey(key), err
 	case dryRun:
 		p.names.Notef(p.stderr, "%s would be created, with another key than the one shown", file)
@@ -180,13 +180,23 @@ func (p *program) keyToGrant(c *cluster, file, name string, dryRun bool) (string
 	return public, err
 }
 
+// warnOfOtherName warns if a key file holds another name than the granted one, because its client would use that.
+func (p *program) warnOfOtherName(file, name string) {
+	if _, held, _ := keys.ReadClient(file); held != "" && held != name {
+		p.names.Notef(p.stderr, "warning: %s was created for the client %q, so commands that use it need --client %s",
+			file, held, escape.ShellWord(name))
+	}
+}
+
 func (p *program) revokeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke NAME",
 		Short: "Revoke all rights of a client",
 		Long: `revoke removes all rights of NAME, with immediate effect. The requests that NAME has
 already submitted remain, as do its client ids and the names that it has granted. If
-admin_quorum is above 1, an administrator's revocation is a proposal, like a grant.
+admin_quorum is above 1, an administrator's revocation is a proposal, except for its
+own organisation's names, such as erp@north. If a vote revokes such a name, it takes
+another vote to grant it again.
 
 Give NAME as "` + p.names.Self + ` grants" prints it, or give its public key instead.
 
@@ -204,7 +214,7 @@ approvals.`,
 			o.reason = ""
 			p.names.Notef(p.stderr, "warning: no reason is recorded when a client revokes itself")
 		}
-		return p.grant(ctx, c, pbftclient.Grant{Name: name}, "", o)
+		return p.revoke(ctx, c, name, o)
 	})
 	return cmd
 }
@@ -246,25 +256,30 @@ func (c *cluster) grantedName(ctx context.Context, arg string) (string, error) {
 	return name, err
 }
 
-// grant makes a grant or a revocation.
-func (p *program) grant(ctx context.Context, c *cluster, g pbftclient.Grant, owner string, o *changeOptions) error {
+// revoke revokes a name.
+func (p *program) revoke(ctx context.Context, c *cluster, name string, o *changeOptions) error {
 	client, err := c.keyedAdmin()
 	if err != nil {
 		return err
 	}
+
 	planning, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
-	plan, err := client.PlanGrantFor(planning, g, owner)
+	plan, err := client.PlanGrant(planning, pbftclient.Grant{Name: name})
 	if err != nil {
 		return err
 	}
-	text := func(e pbftclient.Effect) string {
-		if plan.Unneeded {
-			return escape.Printable(g.Name) + ": already granted, so there is nothing to propose"
-		}
-		return escape.Printable(g.Name) + ": " + e.Message
-	}
+
+	text := func(e pbftclient.Effect) string { return escape.Printable(name) + ": " + e.Message }
 	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: grantTimeout, text: text})
+}
+
+// completeRemedy lets the command with which a replica recommends a right find this configuration. It leaves out this
+// client's key, because an administrator runs the command.
+func (p *program) completeRemedy(text string) string {
+	admin := &program{names: p.names, options: p.options}
+	admin.options.key = ""
+	return strings.ReplaceAll(text, phrase.AddRight, strings.TrimSuffix(phrase.AddRight, "pbft")+admin.line())
 }
 
 func (p *program) grantsCommand() *cobra.Command {
@@ -295,6 +310,8 @@ type grantJSON struct {
 	ClientIDs    uint32   `json:"client_ids"`
 	Manager      string   `json:"manager,omitempty"`
 	Organisation string   `json:"organisation,omitempty"`
+	Own          bool     `json:"own,omitempty"`
+	Barred       bool     `json:"barred,omitempty"`
 }
 
 func grantsAsJSON(all []pbftclient.GrantInfo) []grantJSON {
@@ -307,6 +324,8 @@ func grantsAsJSON(all []pbftclient.GrantInfo) []grantJSON {
 			ClientIDs:    g.IDs,
 			Manager:      g.Manager,
 			Organisation: g.Organisation,
+			Own:          g.Own,
+			Barred:       g.Barred,
 		}
 		if g.Rights != 0 {
 			out[i].Rights = strings.Split(g.Rights.String(), ",")
@@ -334,7 +353,11 @@ func (p *program) printGrants(all []pbftclient.GrantInfo) error {
 	}
 	row("NAME", "RIGHTS", "CLIENT IDS", "KEY", "ORGANISATION", "MANAGED BY")
 	for _, g := range grantsAsJSON(all) {
-		row(g.Name, cmp.Or(strings.Join(g.Rights, ","), "none"), fmt.Sprint(g.ClientIDs), g.Key, g.Organisation, g.Manager)
+		rights := cmp.Or(strings.Join(g.Rights, ","), "none")
+		if g.Barred {
+			rights = "barred"
+		}
+		row(g.Name, rights, fmt.Sprint(g.ClientIDs), g.Key, g.Organisation, g.Manager)
 	}
 	return w.Flush()
 }

@@ -80,7 +80,7 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 	if out := r.want(t, exitOK, "grant", "alice", key); out != "alice: granted\n" {
 		t.Errorf("grant printed %s, want a confirmation", out)
 	}
-	if out := r.want(t, exitOK, "grants"); !strings.Contains(out, "alice  submit,read  16          "+key) {
+	if out := r.want(t, exitOK, "grants"); !strings.Contains(out, "alice  submit  16          "+key) {
 		t.Errorf("grants does not list alice with the default rights:\n%s", out)
 	}
 	if out := r.want(t, exitOK, "--key", alice, "submit", "hello"); out == "" {

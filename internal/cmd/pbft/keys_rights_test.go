@@ -147,7 +147,7 @@ func TestTheLogOfAProxyShowsTheClustersClientIDs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.want(t, exitOK, "grant", "web", grants[0].Key)
+		r.want(t, exitOK, "grant", "web", grants[0].Key, "--rights", "submit,read")
 		wantAll(t, call("/v1/log", ""), `"web/alice"`)
 	})
 }

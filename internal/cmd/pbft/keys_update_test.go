@@ -43,7 +43,7 @@ func TestAnUpdateOfAGrantChangesOnlyWhatItNames(t *testing.T) {
 		r.wants(t, exitUsage, "got a private key", "revoke", "MC4CAQAwBQYDK2VwBCIEI"+strings.Repeat("A", 43))
 		r.want(t, exitOK, "revoke", "monitor")
 		r.wants(t, exitApplication, "no grant to update", "grant", "monitor", old.key, "--update")
-		r.wants(t, exitOK, "gains the rights submit,read", "grant", "monitor", old.key)
+		r.wants(t, exitOK, "gains the rights query", "grant", "monitor", old.key, "--rights", "query")
 	})
 }
 
@@ -56,10 +56,11 @@ func TestAWholeGrantTellsItsAuthorAndTheApproversWhatItAdds(t *testing.T) {
 		renewed := r.newActor(t, "monitor")
 
 		const warning = "gains the rights submit,read (it had metrics), and may use 16 client ids instead of 4"
-		author.wants(t, exitOK, warning, "grant", "monitor", renewed.key, "--dry-run")
-		author.wants(t, exitProposed, warning, "grant", "monitor", renewed.key)
-		author.wants(t, exitProposed, warning, "grant", "monitor", renewed.key, "--json")
-		id := author.propose(t, "grant", "monitor", renewed.key)
+		grant := []string{"grant", "monitor", renewed.key, "--rights=submit,read", "--ids=16"}
+		author.wants(t, exitOK, warning, append(grant, "--dry-run")...)
+		author.wants(t, exitProposed, warning, grant...)
+		author.wants(t, exitProposed, warning, append(grant, "--json")...)
+		id := author.propose(t, grant...)
 		approver.wants(t, exitOK, warning, "proposals")
 		approver.wants(t, exitOK, warning, "approve", id)
 		renewed.wants(t, exitOK, "OK", "submit", "put a b")
@@ -72,7 +73,7 @@ func TestAnApprovalCannotUndoAChangeThatOvertookAnUpdate(t *testing.T) {
 		r := startSigned(t, updatable)
 		desk := r.newActor(t, "desk")
 		r.want(t, exitOK, "grant", "desk", desk.key, "--rights", "admin,read", "--ids", "100")
-		r.want(t, exitOK, "grant", "shop", r.newActor(t, "shop").key)
+		r.want(t, exitOK, "grant", "shop", r.newActor(t, "shop").key, "--rights", "submit,read")
 		author, approver := r.twoApprovers(t)
 
 		more := author.propose(t, "grant", "shop", "--update", "--ids", "32")

@@ -131,7 +131,8 @@ func (p *program) awaitSignal(ctx context.Context, cancel context.CancelCauseFun
 
 // explain prints the error with which a command has ended.
 func (p *program) explain(cmd *cobra.Command, err error) {
-	write := func() { fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err)) }
+	text := p.completeRemedy(p.names.Within(cmd).Describe(err))
+	write := func() { fmt.Fprint(p.stderr, text) }
 	if cmd.Name() == "serve" || cmd.Name() == "ui" { // Its supervisor can restart it only once it has ended.
 		cli.Briefly(write)
 		return

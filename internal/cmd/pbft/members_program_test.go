@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -311,5 +312,6 @@ func TestAProgramsErrorIsNeverTakenForAValue(t *testing.T) {
 func TestTheReceiptOfADeploymentNamesItsProgram(t *testing.T) {
 	op := request.Note{Reason: "ticket 7"}.Wrap((&request.Program{Source: firstProgram}).AppendOp(nil))
 	receipt := &pbftv1.Receipt{Kind: pbftv1.RequestKind_REQUEST_KIND_CONFIG, Op: op}
-	wantAll(t, string(describeReceipt(receipt, nil)), "kind: a request to deploy the program "+sha256Of(firstProgram))
+	wantAll(t, string(describeReceipt(&config.Config{}, receipt, nil)),
+		"kind: a request to deploy the program "+sha256Of(firstProgram))
 }

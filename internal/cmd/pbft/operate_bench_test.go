@@ -84,7 +84,7 @@ func TestBenchTakesNoClientIDsUnlessThereAreEnough(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
 		web := r.newActor(t, "web")
-		r.want(t, exitOK, "grant", "web", web.key)
+		r.want(t, exitOK, "grant", "web", web.key, "--rights", "submit,read")
 		settleReplicas()
 		web.wants(t, exitRefused, "would use 21 client ids, but its grant has 16", "bench", "--outstanding=10000")
 		web.wants(t, exitOK, "", "submit", "--client=web/billing", "x")

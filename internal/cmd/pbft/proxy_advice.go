@@ -14,12 +14,14 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // This file refuses an unsafe proxy, with the commands that start a safe one.
@@ -38,12 +40,30 @@ func (p *program) refuseDefaultKey() error {
 
 // adviseKey returns the command that creates the key in NAME.pem, and a line about what it may leave to be done.
 func (p *program) adviseKey(name string) (command, note string) {
-	if !isFile(keys.AdminFile(filepath.Dir(p.options.config))) {
+	adminFile := keys.AdminFile(filepath.Dir(p.options.config))
+	if !isFile(adminFile) {
 		return p.line("key", name+".pem"), fmt.Sprintf("\nThis host has no administrator's key, so have an "+
 			"administrator grant the name %s to the new public key before you start the proxy.", name)
 	}
+	if organisation := p.ownEnding(adminFile); organisation != "" {
+		return p.line("grant", name+"@"+organisation, "--key-file", name+".pem"), ""
+	}
 	return p.line("grant", name, "--key-file", name+".pem"),
 		"\nIf the grant is only proposed, start the proxy once the other administrators have approved it."
+}
+
+// ownEnding returns the ending of the names that the administrator with a key file can grant alone, or "".
+func (p *program) ownEnding(adminFile string) string {
+	cfg, _, err := config.LoadForClient(p.options.config)
+	if err != nil || cfg.RulesVersion < rules.OwnClientsSince {
+		return ""
+	}
+
+	key, err := keys.ReadPublic(adminFile)
+	if err != nil {
+		return ""
+	}
+	return rules.ParseOwners(cfg.Organisations)[crypto.FormatPublicKey(key)]
 }
 
 // hasAdminsKey reports whether the chosen key is the administrator's file beside the configuration.

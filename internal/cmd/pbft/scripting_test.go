@@ -44,7 +44,7 @@ func TestCommandsPrintOnlyDocumentedJSON(t *testing.T) {
 		want(t, r.json(t, exitOK, "version"), "program", programName)
 		key := r.json(t, exitOK, "key", filepath.Join(dir, "alice.pem"))
 		want(t, r.json(t, exitOK, "grant", "alice", field(key, "key").(string)), "status", "done", "dry_run", "false")
-		want(t, r.json(t, exitOK, "grants").([]any)[0], "name", "alice", "rights", "[submit read]", "client_ids", "16")
+		want(t, r.json(t, exitOK, "grants").([]any)[0], "name", "alice", "rights", "[submit]", "client_ids", "16")
 
 		alice := "--key=" + filepath.Join(dir, "alice.pem")
 		want(t, r.json(t, exitOK, "submit", alice, "--number=0", "put k \xff\x00"), "number", "0", "result", "OK")
