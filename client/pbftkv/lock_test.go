@@ -333,7 +333,7 @@ func TestAWaiterBlamesAHolderOnlyIfItHasSeenOneLately(t *testing.T) {
 func TestAWaiterIsToldTheLabelOfAHolderThatHasOne(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := start(t, true, "max_drift", "5")
-		ctx, store := t.Context(), pbftkv.New(cluster.Client("alice/wëb 1"))
+		ctx, store := t.Context(), pbftkv.New(cluster.Client("alice@north/wëb 1"))
 		l := mustLock(t, store, short)
 
 		// The waiter has the holder's label, and must not take that token for one of its own.
@@ -341,8 +341,8 @@ func TestAWaiterIsToldTheLabelOfAHolderThatHasOne(t *testing.T) {
 		if !errors.Is(err, pbftkv.ErrLocked) {
 			t.Fatalf("a waiter has taken the lock of its sibling: %v", err)
 		}
-		wantError(t, err, `the lock "lock", and calls itself "alice/w_b_1"`)
-		want(t, results(strings.HasPrefix(l.Token(), "alice/w_b_1:"), l.Unlock(ctx)), true, nil)
+		wantError(t, err, `the lock "lock", and calls itself "alice@north/w_b_1"`)
+		want(t, results(strings.HasPrefix(l.Token(), "alice@north/w_b_1:"), l.Unlock(ctx)), true, nil)
 
 		for _, token := range []string{"ABC-DEF", "0f3a", ":x", "a\x1b[2J:x", "a\nb:x", strings.Repeat("a", 65) + ":x"} {
 			want(t, results(store.Put(ctx, "lock", []byte(token))), nil)

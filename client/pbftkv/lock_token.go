@@ -11,8 +11,8 @@ import (
 const maxLabel = 64
 
 var (
-	notInLabels = regexp.MustCompile(`[^A-Za-z0-9._/-]`)
-	labelled    = regexp.MustCompile(`^([A-Za-z0-9._/-]{1,64}):`)
+	notInLabels = regexp.MustCompile(`[^A-Za-z0-9._@/-]`)
+	labelled    = regexp.MustCompile(`^([A-Za-z0-9._@/-]{1,64}):`)
 )
 
 // newPrefix returns the beginning of a new waiter's tokens.

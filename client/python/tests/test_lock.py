@@ -299,7 +299,7 @@ class LockTest(unittest.TestCase):
 
     def test_only_a_well_formed_label_is_quoted(self) -> None:
         unlabelled = [b"", b":a", b"0123-abcd", b"a b:c", b"\na:b", b"\x1b[2J:", b"\xff:", b"x" * 65 + b":"]
-        cases = dict.fromkeys(unlabelled, "") | {b"north/web:1:\xff": ', and calls itself "north/web"'}
+        cases = dict.fromkeys(unlabelled, "") | {b"a@north/web:1:\xff": ', and calls itself "a@north/web"'}
         for self.calls.holder, ending in cases.items():
             with self.assertRaises(LockedError) as caught:
                 take_lock(*self.arguments(wait=False))

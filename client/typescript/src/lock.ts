@@ -27,7 +27,7 @@ import { stopwatch } from "./stopwatch.js";
 const MAX_KEY = 256;
 const NOT_OURS = "has expired, or somebody has deleted or overwritten it";
 /** Whoever may write the key chooses its label, so that is only a claim. */
-const LABEL = /^([A-Za-z0-9._/-]{1,64}):/;
+const LABEL = /^([A-Za-z0-9._@/-]{1,64}):/;
 
 // The following times are in milliseconds.
 
@@ -112,7 +112,7 @@ class Terms {
     const { counter } = options;
     this.key = checkedKey(key);
     this.name = `"${printable(toText(this.key))}"`;
-    this.label = store.clientId.replace(/[^A-Za-z0-9._/-]/gu, "_").slice(0, 64);
+    this.label = store.clientId.replace(/[^A-Za-z0-9._@/-]/gu, "_").slice(0, 64);
     this.#counter = counter === undefined ? concat([this.key, toBytes("/fence")]) : checkedKey(counter);
     if (this.key.length > MAX_KEY) {
       throw new ConfigError(`the key of a lock must have at most ${MAX_KEY} bytes, got ${this.key.length}`);

@@ -275,8 +275,9 @@ await test("only a well-formed label is quoted", async (t) => {
     await assert.rejects(takeLock(store, "k", { wait: false }), { message });
   }
 
-  store.holder = "north/web:1:\n";
-  await assert.rejects(takeLock(store, "k", { wait: false }), { message: `${message}, and calls itself "north/web"` });
+  store.holder = "a@north/web:1:\n";
+  const labelled = `${message}, and calls itself "a@north/web"`;
+  await assert.rejects(takeLock(store, "k", { wait: false }), { message: labelled });
 });
 
 await test("a waiter leaves the token of a sibling alone", async (t) => {

@@ -33,7 +33,7 @@ from ._stopwatch import Stopwatch
 _NOT_OURS = "has expired, or somebody has deleted or overwritten it"
 _MAX_KEY = 256  # A key that expires can be no longer.
 _EARLY_TIMERS = 0.25  # A faulty primary can set the agreed time this far ahead.
-_LABEL = re.compile(rb"([A-Za-z0-9._/-]{1,64}):")  # Whoever may write the key chooses it, so it is only a claim.
+_LABEL = re.compile(rb"([A-Za-z0-9._@/-]{1,64}):")  # Whoever may write the key chooses it, so it is only a claim.
 
 # The safe time is what the margin leaves of the time to live. A renewal has two thirds of it, and even the shortest
 # must leave room for a change of primary.
@@ -58,7 +58,7 @@ def _spawn(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
 
 
 def _label_of(client_id: str) -> str:
-    return re.sub(r"[^A-Za-z0-9._/-]", "_", client_id)[:64]
+    return re.sub(r"[^A-Za-z0-9._@/-]", "_", client_id)[:64]
 
 
 class Holder:
