@@ -92,7 +92,7 @@ def running(server: Path, *init_flags: str, rules: int | None = None) -> Iterato
             for i in range(4):
                 cluster.start_replica(i)
             cluster.pbft("status", "--wait", TIMEOUT)
-            cluster.pbft("grant", "shop", cluster.pbft("key", "shop.pem"))
+            cluster.pbft("grant", "shop", cluster.pbft("key", "shop.pem"), "--rights", "submit,read")
             yield cluster
         except Exception:
             for log in sorted(cluster.directory.glob("*.log")):

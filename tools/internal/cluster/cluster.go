@@ -227,7 +227,8 @@ func (c *Cluster) NewKey(ctx context.Context, program, file string) (string, err
 	return strings.TrimSpace(p.Stdout.String()), nil
 }
 
-// Grant creates the key of an ordinary client, and has later loads use it. The flags are those of "pbft grant". Grant
+// Grant creates the key of an ordinary client, and has later loads use it. The flags are those of "pbft grant".
+// Unless they name other rights, the client may also read everything, because loads follow feeds and the status. Grant
 // is safe to repeat, and does nothing in a cluster without keys.
 func (c *Cluster) Grant(ctx context.Context, name string, flags ...string) error {
 	if c.NoKeys {
@@ -236,7 +237,7 @@ func (c *Cluster) Grant(ctx context.Context, name string, flags ...string) error
 	key, err := c.NewKey(ctx, "pbft", name+".pem")
 	if err == nil {
 		c.Client = name
-		_, err = c.Run(ctx, "pbft", append([]string{"grant", name, key}, flags...)...)
+		_, err = c.Run(ctx, "pbft", append([]string{"grant", name, key, "--rights", "submit,read"}, flags...)...)
 	}
 	return err
 }
