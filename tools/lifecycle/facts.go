@@ -38,7 +38,12 @@ func (f facts) addAdmins(keys []string) {
 	f["admins"] = strings.Join(slices.Sorted(slices.Values(keys)), ",")
 }
 
+// addGrant must be called after rules_version has been set.
 func (f facts) addGrant(name, key, rights string, ids int) {
+	// From version 10 on, a revoked name keeps only the ids that it has used, and the model does not count those.
+	if version, _ := strconv.Atoi(f["rules_version"]); version >= 10 && rights == "" {
+		ids = 0
+	}
 	f["grant "+name] = fmt.Sprintf("key %s rights %s ids %d", key, rights, ids)
 }
 
