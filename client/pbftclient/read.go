@@ -77,7 +77,7 @@ func (s *Session) askRead(ctx context.Context, op []byte, goal readGoal) (Result
 	return s.c.persist(ctx, func() (Result, error) {
 		r, err := s.attemptRead(ctx, op, goal)
 		goal.repeated = true
-		return r, err
+		return r, s.c.withRemedy(ctx, err)
 	})
 }
 

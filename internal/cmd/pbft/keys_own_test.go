@@ -72,6 +72,8 @@ func TestAMissingRightComesWithTheCommandThatAddsIt(t *testing.T) {
 		shop.wants(t, exitOK, "", "put", "a", "b")
 		reader := r.newActor(t, "reader")
 		r.want(t, exitOK, "grant", "reader", reader.key, "--rights", "query")
+		monitor := r.newActor(t, "monitor")
+		r.want(t, exitOK, "grant", "monitor", monitor.key, "--rights", "metrics")
 
 		backup := "backup --history=false " + filepath.Join(t.TempDir(), "state")
 		for _, try := range []struct {
@@ -83,6 +85,7 @@ func TestAMissingRightComesWithTheCommandThatAddsIt(t *testing.T) {
 			{by: shop, command: "status --wait", adds: "submit,history,metrics", code: exitRefused},
 			{by: shop, command: backup, adds: "submit,history,metrics,backup", code: exitFailed},
 			{by: shop, command: "grants", adds: "submit,read,history,metrics,backup", code: exitFailed},
+			{by: monitor, command: "get a", adds: "query,metrics", code: exitRefused},
 			{by: reader, command: "put a c", adds: "submit,query", code: exitRefused},
 			{by: reader, command: "status", adds: "submit,query,metrics", code: exitFailed},
 		} {
