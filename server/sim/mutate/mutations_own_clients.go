@@ -33,7 +33,7 @@ var ownClientMutations = []mutation{
 	{id: "m1603", what: "a withheld change of key restores former rights", scenario: ownersModel, says: "a right has grown unasked", patches: []patch{
 		{ownNamesFile, "case *op.Revision == e.recordOf(name).revision:", "case true:"},
 	}},
-	{id: "m1604", what: "the raise releases ids only in a replica's memory", scenario: ownersModel, says: "the digests disagree", patches: []patch{
+	{id: "m1604", what: "the raise releases ids only in a replica's memory", scenario: ownersModel, says: "but the data on disk has root", patches: []patch{
 		{releasingFile, "\t\tc.saved = false\n\t\tlowered", "\t\tlowered"},
 	}},
 	{id: "m1605", what: "a revoked name keeps the ids that it has not used", scenario: "TestAHelpDeskDoesNotRunDry", says: "more are left", patches: []patch{
