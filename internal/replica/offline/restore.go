@@ -300,6 +300,9 @@ func (f *founder) writeState(
 	}
 
 	settings := config.EncodeValues(in.Header.Latest())
+	if err := execution.CheckEndings(e, settings, c.Agreed); err != nil {
+		return err
+	}
 	before := pastOf(e, in.Header.Cluster, settings)
 	e.RecordRestore(in.Header.Cluster, settings)
 	if done.outcome, err = rollBack(e, before, f.cfg, o.Rollback, o.Bar); err != nil {
