@@ -45,8 +45,8 @@ func (m *members) checkAdmins(next *config.Config) error {
 	if m.Config.AdminQuorum > 1 && rules.CountAdmins(staying) >= next.AdminQuorum {
 		return nil
 	}
-	return fmt.Errorf("admins must include your own key %s: add the new key first, and then use it to remove yours",
-		m.own)
+	return fmt.Errorf("admins must include your own key %s: add the new key first, with admin_quorum=%d, and then use "+
+		"it to remove yours", m.own, max(m.Config.AdminQuorum, 1))
 }
 
 // checkSupport refuses a change that some voters could not execute. With force, the support of a quorum is enough.

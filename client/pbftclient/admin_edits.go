@@ -12,6 +12,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 const (
@@ -137,10 +139,19 @@ func ChangeKey(index int, key string) Edit {
 
 // SetValues changes values on which all replicas agree, such as max_clients or admin_quorum. Names and values are
 // written as in the configuration file, except that the keys in admins are separated by commas.
+//
+// If the values add administrators while admin_quorum is 1, and do not name that setting, it rises to a quorum of them.
+// For two administrators, it must be named.
 func SetValues(values ...config.Value) Edit {
 	return Edit{apply: func(m *members, p *Plan) error {
 		for _, v := range values {
 			if err := p.After.SetAgreed(v.Name, v.Value); err != nil {
+				return markedError{error: err, mark: ErrInvalid}
+			}
+		}
+
+		if !slices.ContainsFunc(values, func(v config.Value) bool { return v.Name == rules.AdminQuorumName }) {
+			if err := founding.ChooseQuorum(p.Before, p.After); err != nil {
 				return markedError{error: err, mark: ErrInvalid}
 			}
 		}

@@ -3,8 +3,10 @@ package pbftclient
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -54,9 +56,18 @@ func (adm *admin) planChange(ctx context.Context, edit func(next *config.Config)
 		return Change{}, fmt.Errorf("pbftclient: %w", err)
 	}
 
+	before := *latest.Config
+	before.Admins = slices.Clone(before.Admins)
 	if err := edit(latest.Config); err != nil {
 		return Change{}, err
 	}
+
+	// A field that the edit has left alone cannot be told from one that it has set to the same value.
+	if founding.SpreadsPower(&before, latest.Config) {
+		return Change{}, invalidf("the change adds administrators, each of whom could change everything alone: raise " +
+			"AdminQuorum too, or name admin_quorum=1 with SetValues and PlanEdit")
+	}
+
 	settings, err := membership.Settings(latest.Config)
 	if err != nil {
 		return Change{}, fmt.Errorf("pbftclient: %w", err)

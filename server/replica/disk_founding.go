@@ -96,7 +96,7 @@ func (r *Replica) checkAnyData() error {
 		return nil // After a seal, requireFirstState has better advice.
 	}
 	if r.dir == "" {
-		return founding.CheckRules(r.file)
+		return founding.CheckChoices(r.file)
 	}
 
 	refusal := founding.CheckFile(r.file)
@@ -117,7 +117,7 @@ func (r *Replica) announceWaiting() {
 		return
 	}
 
-	if err := founding.CheckRules(r.file); err != nil {
+	if err := founding.CheckChoices(r.file); err != nil {
 		r.events.lostData("this replica has no data, and will only join a running cluster", "reason", err)
 		return
 	}

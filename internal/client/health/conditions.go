@@ -19,7 +19,7 @@ var (
 		noQuorum, unconfirmed, noPrimary, noExecution, lowDisks, longWaits,
 		stateLimit, clientLimit, idLimit, idempotencyLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
 		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses, staleAddresses,
-		timersFailing, timersDue, timersSuspended,
+		timersFailing, timersDue, timersSuspended, quorumOfOne,
 	}
 	replicaConditions = []func(*Cluster, *Replica) Problem{
 		unfit, diverged, equivocated, dissented, accuses, clockBehind, clockAhead, staleFile, tooOld,

@@ -47,13 +47,16 @@ func CheckFile(c *config.Config) error {
 		return fmt.Errorf("%s says \"cluster_state: existing\". If the cluster has never run, remove that line. "+
 			"If it has, check that the disks are mounted, and see docs/recovery.md if the data is lost", name)
 	}
-	return CheckRules(c)
+	return CheckChoices(c)
 }
 
-// CheckRules returns an error if a cluster with keys must not be founded from a configuration, because that names no
+// CheckChoices returns an error if a configuration leaves out a setting that its founders have to choose.
+func CheckChoices(c *config.Config) error { return cmp.Or(checkRules(c), checkQuorum(c)) }
+
+// checkRules returns an error if a cluster with keys must not be founded from a configuration, because that names no
 // version of the rules. The newest cannot be assumed, since the members may run different releases, and their
 // fingerprints would not show it.
-func CheckRules(c *config.Config) error {
+func checkRules(c *config.Config) error {
 	if !c.Keyed() || !IsFirstFile(c) || !c.Omits(rules.RulesVersionName) {
 		return nil
 	}

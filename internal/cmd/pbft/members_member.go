@@ -235,7 +235,9 @@ func (p *program) memberSetCommand() *cobra.Command {
 cluster stores the new values, so the configuration files may keep the old ones.
 admins=KEY,KEY sets the administrators, and admin_quorum=N says how many of them must
 approve each later change and grant. The list must keep the caller or, in a proposal,
-admin_quorum of the current administrators.
+admin_quorum of the current administrators. If the list grows while admin_quorum is 1,
+and you do not name that setting, it rises to a quorum, such as 3 of 4. For two
+administrators, you must name it.
 
 rules_version and app_version can only be raised. That needs the support of every
 voter or, with --force, of a quorum.`,

@@ -42,8 +42,9 @@ they have. Without that order, a replica that has keys but no data only joins a 
 cluster, because it cannot tell the first day from the loss of its disk.
 
 As many administrators as admin_quorum says must run found, in any order. An order
-stands until the replica restarts. If clients have no keys, run found on each host
-instead, where it uses the replica's own key.
+stands until the replica restarts. A file with several administrators must name that
+setting. If clients have no keys, run found on each host instead, where it uses the
+replica's own key.
 
 found gives no order while any replica is silent or has executed a batch. Use --without
 to leave out a replica that will start later, or that lies. On a running cluster, found

@@ -92,9 +92,9 @@ func (p *program) printConfig(file string) error {
 		return err
 	}
 
-	noRules := founding.CheckRules(cfg)
-	if noRules != nil && isAboutToFound(cfg) {
-		return cli.BadConfig(noRules)
+	unchosen := founding.CheckChoices(cfg)
+	if unchosen != nil && isAboutToFound(cfg) {
+		return cli.BadConfig(unchosen)
 	}
 
 	out, err := cfg.YAML()
@@ -106,8 +106,8 @@ func (p *program) printConfig(file string) error {
 	for _, note := range cfg.Notes {
 		fmt.Fprintf(&b, "# note: %s\n", note)
 	}
-	if noRules != nil {
-		fmt.Fprintf(&b, "# note: %v\n", noRules)
+	if unchosen != nil {
+		fmt.Fprintf(&b, "# note: %v\n", unchosen)
 	}
 	if _, err := p.apps.Find(cfg.StateMachine); err != nil {
 		p.names.Notef(p.stderr, "warning: %s: %v", file, err)
