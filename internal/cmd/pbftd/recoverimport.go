@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 )
@@ -36,6 +37,9 @@ func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, epoch uint64,
 	if own.Epoch > 0 || r.held.Committed > 0 {
 		return fmt.Errorf("the cluster in %s has run before or is beyond epoch 0, so an import could replace its data: "+
 			"found a new cluster, or name a new directory after the snapshot", r.config)
+	}
+	if err := founding.CheckChoices(own); err != nil {
+		return cli.BadConfig(err)
 	}
 
 	if protected {

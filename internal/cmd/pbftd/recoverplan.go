@@ -79,10 +79,14 @@ func (e *edits) derive(p *plan, own *config.Config, epoch uint64, settings []byt
 		return nil, err
 	}
 	next = founding.Final(next)
+	before := *next
 	for _, v := range e.list {
 		if err := e.edit(next, v.Name, v.Value); err != nil {
 			return nil, cli.Misused(fmt.Errorf("--%s: %w", v.Name, err))
 		}
+	}
+	if err := chooseQuorum(&before, next, slices.ContainsFunc(e.list, setsQuorum)); err != nil {
+		return nil, err
 	}
 	for p.restores() && len(next.Nodes) > 1 && next.Nodes[len(next.Nodes)-1].Removed {
 		next.Nodes = next.Nodes[:len(next.Nodes)-1] // A new cluster need not reserve these indexes.

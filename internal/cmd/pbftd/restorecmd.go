@@ -247,12 +247,13 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	next.ClusterState = fresh.ClusterState
 	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
 
+	before := *next
 	for _, v := range r.changes {
 		if err := next.SetAgreed(v.Name, v.Value); err != nil {
 			return nil, cli.Misused(fmt.Errorf("--set: %w", err))
 		}
 	}
-	return next, nil
+	return next, chooseQuorum(&before, next, slices.ContainsFunc(r.changes, isQuorum))
 }
 
 // describeSettings lists the settings in the backup, and those that a whole cluster gets instead.
