@@ -30,6 +30,7 @@ func (p *parser) check() {
 	p.checkPrograms()
 	p.checkOwners()
 	p.checkKeyLimits()
+	p.checkOwnSpaces()
 	p.checkViewChange()
 	p.checkBytes()
 	p.checkPending()

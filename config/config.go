@@ -88,6 +88,10 @@ type Config struct {
 	// members that no longer exist are ignored. It needs version 3 of the rules.
 	Organisations string
 
+	// OwnSpaces is the quota, in bytes, of the space that each organisation gets when the cluster is founded, or when it
+	// joins. Zero means that they get none. Any other value needs version 10 of the rules.
+	OwnSpaces int
+
 	// LossPercent is the percentage of messages between replicas to drop, from 0 to 100. It is meant for testing.
 	LossPercent float64
 	// RetryTimesBeforeViewChange is the number of failed attempts after which a client complains about the primary.

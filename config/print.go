@@ -90,6 +90,8 @@ func (c *Config) leavesOut(name string) bool {
 		return !c.FixedDepth
 	case keyLogEntries: // Release 0.11 refuses a file with this key.
 		return c.LogEntries != DeleteOldest
+	case rules.OwnSpacesName: // It refuses this one too.
+		return c.OwnSpaces == 0
 	case rules.OrganisationsName:
 		return c.Organisations == ""
 	case rules.RulesVersionName: // Only a file that names version 0 may found a cluster with it.

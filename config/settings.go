@@ -33,6 +33,7 @@ func (c *Config) settings() *rules.Settings {
 		MaxClients:         c.MaxClients,
 		MaxStateBytes:      c.MaxStateBytes,
 		Keys:               c.keyLimits(),
+		OwnSpaces:          c.OwnSpaces,
 	}
 	for _, n := range c.Nodes {
 		s.Nodes = append(s.Nodes, rules.Node(n))
@@ -64,6 +65,7 @@ func (c *Config) adopt(s *rules.Settings) {
 	c.MaxCachedResult = s.MaxCachedResult
 	c.MaxClients = s.MaxClients
 	c.MaxStateBytes = s.MaxStateBytes
+	c.OwnSpaces = s.OwnSpaces
 	c.IdempotencyRetention = s.Keys.WithDefaults().Retention
 	c.IdempotencyMemory = s.Keys.WithDefaults().Memory
 }

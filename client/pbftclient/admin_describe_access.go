@@ -43,7 +43,7 @@ func describeAccess(grant *Grant, spaces spaceSource, grants grantSource, propos
 	}
 
 	describe := func(s *Space, condition string) {
-		if slices.Contains(s.Writers, grant.Name) {
+		if listed := s.under(rules.Latest); listed.Lists(grant.Name) {
 			line := "let it change and delete all keys in the space " + quoteName(s.Prefix)
 			if s.Compact {
 				line += ", compact everybody's history and raise the revision"

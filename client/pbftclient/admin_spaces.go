@@ -19,7 +19,7 @@ import (
 // A Space is a key prefix with a list of writers and a quota (docs/spaces.md).
 type Space struct {
 	Prefix  string   `json:"prefix"`
-	Writers []string `json:"writers"`     // Writers holds the granted names that may change the keys.
+	Writers []string `json:"writers"`     // Writers may change the keys: granted names, or endings such as "@north".
 	Quota   int      `json:"quota_bytes"` // Quota limits the size of the entries, in bytes.
 	Compact bool     `json:"compact"`     // Compact lets the writers compact etcd's history and raise its revision.
 }
@@ -136,6 +136,10 @@ func (adm *admin) planSpace(ctx context.Context, s Space) (*Plan, error) {
 				return nil, &RejectedError{rules.NoSpacesYet.With(m.Config.RulesVersion)}
 			}
 
+			if err := m.checkEndings(ctx, canonical); err != nil {
+				return nil, err
+			}
+
 			a := &agenda{members: m}
 			changes := a.describeSpace(ctx, (*Space)(canonical), true)
 			return &Plan{Replica: -1, op: op, Changes: adviseUpdate(changes)}, nil
@@ -186,7 +190,12 @@ func (a *agenda) describeSpace(ctx context.Context, space *Space, pending bool) 
 		lines = append(lines, "make all keys outside this first space read-only")
 	}
 
-	for _, name := range space.Writers {
+	listed := space.under(a.Config.RulesVersion)
+	for _, ending := range listed.Endings {
+		lines = append(lines, fmt.Sprintf("admit every client whose name ends in @%s, which its organisation grants "+
+			"without a vote", ending))
+	}
+	for _, name := range listed.Writers {
 		i := slices.IndexFunc(grants, func(g GrantInfo) bool { return g.Name == name })
 		if i >= 0 && grants[i].Rights&RightSubmit == 0 {
 			lines = append(lines, "list "+quoteName(name)+", which cannot write until it is granted the submit right")

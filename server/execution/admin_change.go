@@ -72,7 +72,7 @@ func (e *Engine) planChange(op *request.ConfigOp, exec *consensus.Exec) (*messag
 		return nil, err
 	}
 	if params.MaxStateBytes < old.MaxStateBytes {
-		if err := e.checkQuotas(e.spaces(), params.MaxStateBytes); err != nil {
+		if err := e.checkQuotas(e.nextSpaces(), params.MaxStateBytes); err != nil {
 			return nil, err
 		}
 	}
@@ -87,6 +87,9 @@ func (e *Engine) planChange(op *request.ConfigOp, exec *consensus.Exec) (*messag
 		}
 	}
 	if err := e.checkChange(version, &old, &params, next, rules.OwnersOf(settings).Leavers()); err != nil {
+		return nil, err
+	}
+	if err := e.checkNewcomers(settings); err != nil {
 		return nil, err
 	}
 
@@ -132,6 +135,9 @@ func (e *Engine) readChange(
 		}
 	}
 	if err := rules.RefuseKeyLimits(e.cfg.RulesVersion, settings); err != nil {
+		return nil, params, err
+	}
+	if err := rules.RefuseOwnSpaces(e.cfg.RulesVersion, settings); err != nil {
 		return nil, params, err
 	}
 

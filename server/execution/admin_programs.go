@@ -42,7 +42,7 @@ func (e *Engine) checkProgram(p *request.Program) error {
 		// A command that is repeated must not run the migration twice.
 		return rules.ProgramActive.Err()
 	}
-	return nil
+	return e.checkKeepsSpaces(p)
 }
 
 // wantProgram leaves a program for the next batch to try. The caller must record the approval as the next act.

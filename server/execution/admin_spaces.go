@@ -1,14 +1,15 @@
 package execution
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/protocol/tenancy"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -32,38 +33,54 @@ func (e *Engine) spaces() statemachine.Spaces {
 
 	// The generation is one more than the number of changes, because 0 tells the application that the rules are too old
 	// for spaces.
-	changes, count := e.pair(spacesKey)
+	changes, _ := e.pair(spacesKey)
 	if list, generation := e.store.Spaces(); generation == changes+1 {
 		return list
 	}
 
-	list := make(statemachine.Spaces, count)
-	for i := range list {
-		op, _ := e.store.Mark(spaceKey(i))
-		s, err := request.ParseSpace(op)
-		if err != nil { // It was validated with its batch, or certified as part of a state.
-			panic(fmt.Sprintf("execution: space %d: %v (a bug: please report it)", i, err))
-		}
-		list[i] = statemachine.Space(*s)
-	}
+	list := e.storedSpaces()
 	e.store.SetSpaces(list, changes+1)
 	return list
 }
 
-func searchSpaces(list statemachine.Spaces, prefix string) (int, bool) {
-	return slices.BinarySearchFunc(list, prefix, func(s statemachine.Space, prefix string) int {
-		return strings.Compare(s.Prefix, prefix)
-	})
+// storedSpaces reads the spaces from their system entries.
+func (e *Engine) storedSpaces() statemachine.Spaces {
+	_, count := e.pair(spacesKey)
+	list := make(statemachine.Spaces, count)
+	for i := range list {
+		entry, _ := e.store.Mark(spaceKey(i))
+		s, err := tenancy.Decode(entry)
+		if err != nil { // It was validated with its batch, or certified as part of a state.
+			panic(fmt.Sprintf("execution: space %d: %v (a bug: please report it)", i, err))
+		}
+		list[i] = s
+	}
+	return list
 }
 
-// planSpace returns the spaces as they would be after setting or removing space, or the reason for refusing that.
-func (e *Engine) planSpace(space *request.Space) (statemachine.Spaces, error) {
-	old := e.spaces()
-	list := slices.Clone(old)
+// storeSpaces replaces the spaces with a list that differs from them only from the given position on.
+func (e *Engine) storeSpaces(list statemachine.Spaces, from int) {
+	changes, count := e.pair(spacesKey)
+	for i := from; i < len(list); i++ {
+		e.store.ForceMark(spaceKey(i), tenancy.Encode(list[i]))
+	}
+	e.setPair(spacesKey, changes+1, uint64(len(list)))
+	for i := len(list); i < int(count); i++ {
+		e.store.ForceMark(spaceKey(i), nil)
+	}
 
-	// The list is sorted and free of overlaps, so a new prefix need only be compared with its two neighbours.
-	i, exists := searchSpaces(list, space.Prefix)
-	switch removes := len(space.Writers) == 0; {
+	e.unchanged = quietRange{} // The result of a read may depend on the spaces.
+}
+
+// planSpace returns the spaces as they would be after setting or removing one, or the reason for refusing that.
+func (e *Engine) planSpace(op *request.Space) (statemachine.Spaces, error) {
+	old := e.nextSpaces()
+	list := slices.Clone(old)
+	space := tenancy.SpaceOf(op, e.cfg.RulesVersion)
+
+	i, exists := tenancy.Search(list, space.Prefix)
+	other, overlaps := tenancy.Overlap(list, space.Prefix)
+	switch removes := len(op.Writers) == 0; {
 	case e.cfg.RulesVersion < rules.SpacesSince:
 		return nil, rules.NoSpacesYet.Err(e.cfg.RulesVersion)
 	case removes && !exists:
@@ -71,15 +88,17 @@ func (e *Engine) planSpace(space *request.Space) (statemachine.Spaces, error) {
 	case removes:
 		return slices.Delete(list, i, i+1), nil
 	case exists:
-		list[i] = statemachine.Space(*space)
-	case i > 0 && strings.HasPrefix(space.Prefix, list[i-1].Prefix):
-		return nil, rules.SpacesOverlap.Err(space.Prefix, list[i-1].Prefix)
-	case i < len(list) && strings.HasPrefix(list[i].Prefix, space.Prefix):
-		return nil, rules.SpacesOverlap.Err(space.Prefix, list[i].Prefix)
+		list[i] = space
+	case overlaps:
+		return nil, rules.SpacesOverlap.Err(space.Prefix, other)
 	case len(list) == rules.MaxSpaces:
 		return nil, rules.TooManySpaces.Err(rules.MaxSpaces)
 	default:
-		list = slices.Insert(list, i, statemachine.Space(*space))
+		list = slices.Insert(list, i, space)
+	}
+
+	if err := cmp.Or(e.checkEnforcement(), e.checkEndings(space)); err != nil {
+		return nil, err
 	}
 
 	// A seal or a restore may have lowered the limit below the quotas. A change that does not make that worse is
@@ -93,11 +112,7 @@ func (e *Engine) planSpace(space *request.Space) (statemachine.Spaces, error) {
 }
 
 func (e *Engine) checkQuotas(list statemachine.Spaces, limit int) error {
-	sum := 0
-	for i := range list {
-		sum += list[i].Quota
-	}
-	return rules.CheckQuotas(sum, limit, e.latestSettings())
+	return rules.CheckQuotas(tenancy.Quotas(list), limit, e.latestSettings())
 }
 
 // changeSpace sets or removes a space with effect from the next batch.
@@ -108,24 +123,23 @@ func (e *Engine) changeSpace(space *request.Space) (string, error) {
 	}
 
 	// The system entries are numbered by position, so adding or removing a space moves all later ones.
-	for i, _ := searchSpaces(list, space.Prefix); i < len(list); i++ {
-		e.store.ForceMark(spaceKey(i), (*request.Space)(&list[i]).AppendOp(nil))
-	}
-
-	changes, _ := e.pair(spacesKey)
-	e.setPair(spacesKey, changes+1, uint64(len(list)))
-	e.unchanged = quietRange{} // The result of a read may depend on the spaces.
+	i, _ := tenancy.Search(list, space.Prefix)
+	e.storeSpaces(list, i)
 
 	if len(space.Writers) == 0 {
-		e.store.ForceMark(spaceKey(len(list)), nil)
 		return rules.SpaceRemoved.With(), nil
 	}
 	return rules.SpaceSet.With(), nil
 }
 
-// spaceEffect describes s for the audit trail. Names are quoted, because they may contain any separator.
-func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
-	describe := func(s statemachine.Space) (values [4]string) {
+// spaceEffect describes s for the audit trail.
+func (e *Engine) spaceEffect(s *request.Space) []request.Difference {
+	return compareSpace(e.spaces(), s)
+}
+
+// compareSpace returns what s changes in a list of spaces. Names are quoted, because they may contain any separator.
+func compareSpace(old statemachine.Spaces, s *request.Space) (all []request.Difference) {
+	describe := func(s *request.Space) (values [4]string) {
 		if len(s.Writers) == 0 {
 			return values
 		}
@@ -137,9 +151,9 @@ func (e *Engine) spaceEffect(s *request.Space) (all []request.Difference) {
 	}
 
 	var before [4]string
-	after := describe(statemachine.Space(*s))
-	if i, exists := searchSpaces(e.spaces(), s.Prefix); exists {
-		before = describe(e.spaces()[i])
+	after := describe(s)
+	if i, exists := tenancy.Search(old, s.Prefix); exists {
+		before = describe(tenancy.OpOf(old[i]))
 	}
 
 	for i, name := range []string{"prefix", "writers", "quota", "compact"} {
@@ -161,7 +175,7 @@ func (e *Engine) checkWriterName(holder string, grant *request.Grant, timeUS int
 			continue
 		}
 		if state, _ := e.basis(timeUS).Judge(p); state == request.ProposalOpen {
-			list = append(list, statemachine.Space(*p.Decoded.Space))
+			list = append(list, tenancy.SpaceOf(p.Decoded.Space, e.cfg.RulesVersion))
 		}
 	}
 

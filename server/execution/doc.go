@@ -41,6 +41,8 @@
 //
 //	admin_rights.go         grants and revocations, and those by holders of the admin right
 //	admin_spaces.go         the writers and quotas of key prefixes
+//	admin_own_spaces.go     the spaces of the organisations
+//	admin_enforcement.go    refusing spaces that the application would ignore
 //	admin_programs.go       the approval and activation of programs
 //	admin_change.go         changes to the members and settings
 //	admin_organisations.go  the organisations that clients belong to

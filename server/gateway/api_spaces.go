@@ -2,10 +2,10 @@ package gateway
 
 import (
 	"context"
-	"slices"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/tenancy"
 )
 
 // ListSpaces returns the spaces as this replica knows them. A refused writer is advised to list them, so a caller that
@@ -32,7 +32,8 @@ func (a api) ListSpaces(ctx context.Context, in *pbftv1.ListSpacesRequest) (*pbf
 		name := a.caller(ctx).name
 		own := &pbftv1.ListSpacesResponse{}
 		for _, space := range all.GetSpaces() {
-			if slices.Contains(space.GetWriters(), name) {
+			listed := tenancy.SpaceOf(&request.Space{Writers: space.GetWriters()}, a.config().RulesVersion)
+			if listed.Lists(name) {
 				own.Spaces = append(own.Spaces, space)
 			}
 		}

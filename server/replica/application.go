@@ -49,6 +49,8 @@ type hosted interface {
 	CurrentApp() statemachine.StateMachine
 	// RunsKV lets the engine derive the changes of the state, instead of storing them.
 	RunsKV() bool
+	// RunsLog lets the engine refuse spaces that would protect nothing.
+	RunsLog() bool
 }
 
 // Read implements statemachine.Reader.

@@ -7,6 +7,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/protocol/tenancy"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -60,12 +61,21 @@ func spacesOf(e *execution.Engine) (all []*pbftv1.Space) {
 	st, meter := e.Meter()
 	spaces, _ := statemachine.SpacesOf(st)
 	for i, s := range spaces {
-		all = append(all, &pbftv1.Space{
-			Prefix: s.Prefix, Writers: s.Writers, QuotaBytes: uint64(s.Quota), Compact: s.Compact,
-			UsedBytes: uint64(meter.SpaceUsage(st, i)),
-		})
+		all = append(all, listedSpace(s, meter.SpaceUsage(st, i)))
+	}
+
+	// No request can get ahead of these, so they are as good as in force.
+	for _, s := range execution.FirstSpaces(e) {
+		all = append(all, listedSpace(s, 0))
 	}
 	return all
+}
+
+func listedSpace(s statemachine.Space, used int) *pbftv1.Space {
+	return &pbftv1.Space{
+		Prefix: s.Prefix, Writers: tenancy.OpOf(s).Writers, QuotaBytes: uint64(s.Quota), Compact: s.Compact,
+		UsedBytes: uint64(used),
+	}
 }
 
 // nearlyFullSpaces returns the prefixes of the spaces that use more than 80 % of their quotas.

@@ -3,6 +3,7 @@ package statemachine
 import (
 	"errors"
 	"slices"
+	"strings"
 )
 
 // A Space is a key prefix with a list of writers and a quota (docs/spaces.md). The administrators define the spaces,
@@ -10,8 +11,19 @@ import (
 type Space struct {
 	Prefix  string
 	Writers []string // Writers holds the names, as [Op.Caller] returns them, that may change the keys.
+	Endings []string // Endings lets further names do so: "north" stands for all that end in "@north".
 	Quota   int      // Quota limits the size of the entries, in bytes.
 	Compact bool     // Compact lets the writers discard history that all spaces share.
+}
+
+// Lists reports whether caller is one of the writers, by its name or by its ending.
+func (s *Space) Lists(caller string) bool {
+	if slices.Contains(s.Writers, caller) {
+		return true
+	}
+
+	at := strings.LastIndexByte(caller, '@')
+	return at >= 0 && slices.Contains(s.Endings, caller[at+1:])
 }
 
 // Spaces is a list of spaces, sorted by prefix, in which no prefix begins with another.
@@ -45,9 +57,7 @@ func (s Spaces) Allows(caller string, key []byte) bool {
 	return len(s) == 0 || s.lists(s.Find(key), caller)
 }
 
-func (s Spaces) lists(i int, caller string) bool {
-	return i >= 0 && slices.Contains(s[i].Writers, caller)
-}
+func (s Spaces) lists(i int, caller string) bool { return i >= 0 && s[i].Lists(caller) }
 
 // Covers reports whether caller may change start and every other possible key below end. A nil end means no bound.
 func (s Spaces) Covers(caller string, start, end []byte) bool {

@@ -91,11 +91,26 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 	}
 	maps.Copy(values, settings)
 
-	c.File = fileOf(all, values, origins)
-	if c.Config, err = config.Parse("the new configuration", c.File); err != nil {
+	if err := c.write(values, origins); err != nil {
 		return nil, err
 	}
-	return c, nil
+
+	// The default for the spaces depends on other settings, so those have to be read first. If there are no spaces, the
+	// key is left out, so that the file also suits a release that does not know it.
+	if values[rules.OwnSpacesName], err = ownSpacesOf(c.Config, all); err != nil {
+		return nil, err
+	}
+	if values[rules.OwnSpacesName] == "" {
+		delete(values, rules.OwnSpacesName)
+	}
+	return c, c.write(values, origins)
+}
+
+// write sets the file and its configuration. origins holds the comments from idOf.
+func (c *Cluster) write(values map[string]string, origins []byte) (err error) {
+	c.File = fileOf(c.Founders, values, origins)
+	c.Config, err = config.Parse("the new configuration", c.File)
+	return err
 }
 
 // checkDistinct returns an error if two descriptions share a name, a key or an address.

@@ -42,6 +42,7 @@ var firstDefaults = map[string]string{
 	"max_pending_bytes":              "64 MiB",
 	"max_state_bytes":                "1 GiB",
 	"misc":                           `{"network_timeout":5}`,
+	"own_spaces":                     "off",
 	"pipeline":                       "32",
 	"primary_term":                   "0",
 	"public_hosts":                   "[]",

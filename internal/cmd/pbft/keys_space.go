@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -23,6 +24,9 @@ func (p *program) spaceCommand() *cobra.Command {
 		Long: `A space is a key prefix with a list of writers and a quota. Once a space exists, only
 its writers may change its keys, and keys outside all spaces are read-only, even for
 administrators. Reads are not restricted (see docs/spaces.md).
+
+In a store that organisations have founded together, each has the space NAME/, which the
+clients whose names end in @NAME may write. Keys that they share need a further space.
 
 Changes need an administrator's key. If admin_quorum is above 1, a command only
 proposes its change: it prints the id of the proposal, and exits with code 10.`,
@@ -45,7 +49,10 @@ func (p *program) spaceSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set PREFIX [--update]",
 		Short: "Create a space, or change its settings",
-		Long: `set creates the space PREFIX, for which it needs --write and --quota.
+		Long: `set creates the space PREFIX, for which it needs --write and --quota. A writer is the name
+of a client, or an ending such as @north, which stands for all clients of that organisation.
+The application must enforce spaces, so set refuses the application log, and a program
+that never calls pbft.check_space.
 
 To change an existing space, add --update, and name only the settings that are to change.
 Without --update, the command replaces all the settings.`,
@@ -55,7 +62,7 @@ Without --update, the command replaces all the settings.`,
 	var s pbftclient.Space
 	fs := cmd.Flags()
 	update := fs.Bool("update", false, "change only what is named, and keep the space's other settings")
-	fs.StringSliceVar(&s.Writers, "write", nil, "the `LIST` of granted names that may change the keys")
+	fs.StringSliceVar(&s.Writers, "write", nil, "the `LIST` of granted names and @endings that may change the keys")
 	quota := fs.String("quota", "", "the `SIZE` that the keys and values may take up, such as 100MiB")
 	fs.BoolVar(&s.Compact, "compact", false, "let the writers compact etcd's history and raise its revision")
 
@@ -83,6 +90,10 @@ Without --update, the command replaces all the settings.`,
 	}
 
 	p.changesSpace(cmd, func(ctx context.Context, client *pbftclient.Client, prefix string) (*pbftclient.Plan, error) {
+		if err := checkEnforced(ctx, client); err != nil {
+			return nil, err
+		}
+
 		if !*update {
 			s.Prefix = prefix
 			return client.PlanSpace(ctx, s)
@@ -95,6 +106,33 @@ Without --update, the command replaces all the settings.`,
 		return client.PlanSpaceUpdate(ctx, u)
 	})
 	return cmd
+}
+
+// checkEnforced refuses a space that the application would ignore, under rules in which the replicas accept one.
+func checkEnforced(ctx context.Context, client *pbftclient.Client) error {
+	m, err := client.Membership(ctx)
+	if err != nil {
+		return err
+	}
+
+	switch c := m.Config; {
+	case c.RulesVersion < rules.SpacesSince || c.RulesVersion >= rules.OwnSpacesSince:
+		return nil
+	case c.StateMachine == "log":
+		return &pbftclient.RejectedError{Reason: rules.LogIgnoresSpaces.With()}
+	case !rules.RunsPrograms(c.StateMachine, c.RulesVersion):
+		return nil
+	}
+
+	var source string
+	active, err := client.ActiveProgram(ctx)
+	if err == nil && active != "" {
+		source, err = client.ProgramSource(ctx, active)
+	}
+	if err == nil && !app.ChecksSpaces(source) {
+		return &pbftclient.RejectedError{Reason: rules.ProgramIgnoresSpaces.With()}
+	}
+	return err
 }
 
 // A spacePlanner prepares a change to the space with the given prefix.

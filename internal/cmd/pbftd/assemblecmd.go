@@ -32,6 +32,11 @@ descriptions. A FILE of - means standard input. Nothing is overwritten.
 The founders must agree on the application, because it can never change. Name it with
 --set state_machine=NAME, unless this server has only one.
 
+Under kv and etcd, each organisation gets the space NAME/, which only its own clients may
+write, so every description needs a name. The quotas add up to half of the room, unless
+--set own_spaces=SIZE chooses another. With --set own_spaces=off, there are no spaces,
+and every client can change every key.
+
 Every organisation gets one replica and one administrator, and a change needs a quorum
 of the administrators. The same descriptions and settings always give the same
 configuration, so each organisation can run assemble for itself. It prints a fingerprint,

@@ -191,6 +191,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	}
 
 	b.WriteString(describeApp(c.StateMachine))
+	b.WriteString(founding.DescribeSpaces(c))
 	b.WriteString("Settings that differ from their defaults:\n")
 	ofOneHost := map[bool]string{true: "  (not in the fingerprint)"}
 	for _, v := range settings {

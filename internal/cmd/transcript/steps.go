@@ -11,6 +11,9 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/program/app"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/protocol/tenancy"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -194,11 +197,8 @@ func (p *Player) setSpace(args []string) error {
 		return fmt.Errorf("the quota must be a number of bytes, got %q", args[2])
 	}
 
-	return p.Sandbox.SetSpace(statemachine.Space{
-		Prefix:  unquote(args[0]),
-		Writers: strings.Split(args[1], ","),
-		Quota:   quota,
-	})
+	space := &request.Space{Prefix: unquote(args[0]), Writers: strings.Split(args[1], ","), Quota: quota}
+	return p.Sandbox.SetSpace(tenancy.SpaceOf(space, rules.Latest))
 }
 
 func (p *Player) setOrganisation(args []string) error {

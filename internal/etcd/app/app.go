@@ -15,6 +15,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -53,15 +54,16 @@ type App struct {
 	work       int
 	written    int // the number of records that the batch has added
 	keepAlives int
-	workOf     map[string]int // the work of each name, except for the current turn; see beginTurn
+	workOf     map[string]int // the work of each account, except for the current turn; see beginTurn
 	turnBegan  int            // the value of work when that turn began
 	simple     simpleWrites
 	readBudget readBudget
 
 	// These fields describe the operation that is being executed.
-	serial uint64  // distinguishes it from the other operations of this instance
-	caller string  // empty below version 3 of the rules
-	writer *writer // nil unless a space lists the caller
+	serial   uint64   // distinguishes it from the other operations of this instance
+	caller   string   // empty below version 3 of the rules
+	standing standing // how the spaces list the caller
+	account  string   // whose share of the batch the caller uses
 
 	// These fields are scratch space, which saves allocations.
 	op      op.Op
@@ -136,11 +138,17 @@ func (a *App) beginBatch(b *statemachine.Batch, st statemachine.State) {
 
 // beginTurn begins a series of operations from one client, and charges the previous series to its caller.
 func (a *App) beginTurn(caller string) {
-	a.workOf[a.caller] += a.work - a.turnBegan
+	a.workOf[a.account] += a.work - a.turnBegan
 	a.turnBegan = a.work
 
 	a.caller = caller
-	a.writer = a.writers[caller]
+	a.standing = a.standingOf(caller)
+
+	// An organisation must not get more of a batch by granting more names. No name has a slash.
+	a.account = caller
+	if a.standing.byName == nil && a.standing.byEnding != nil {
+		a.account = "/" + rules.EndingOf(caller)
+	}
 }
 
 // release drops the references to the last operation and the state, which an application must not retain.
@@ -230,13 +238,13 @@ func (a *App) admit(kind op.Kind) bool {
 	}
 
 	// Without a share of its own, a quiet name could be shut out of every batch by a busy one.
-	callerWork := a.workOf[a.caller] + a.work - a.turnBegan
+	callerWork := a.workOf[a.account] + a.work - a.turnBegan
 	return a.mayExceedBudget() && a.work < maxBatchWork && callerWork < nameWork
 }
 
 // mayExceedBudget reports whether the caller is entitled to any work beyond batchWork.
 func (a *App) mayExceedBudget() bool {
-	return a.hasRulesV3() && (len(a.spaces) == 0 || a.writer != nil)
+	return a.hasRulesV3() && (len(a.spaces) == 0 || a.standing.writes())
 }
 
 // update executes a valid operation that changes the store or looks up leases.

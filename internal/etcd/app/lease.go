@@ -6,6 +6,7 @@ import (
 	"github.com/RaduBerinde/btreemap"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -20,12 +21,12 @@ func (a *App) grant(id, ttl, sentUS int64, st statemachine.State) op.Error {
 	}
 
 	owner := ""
-	if a.writer != nil {
+	if a.standing.writes() {
 		owner = a.caller
 	}
 
 	store := occupancyOf(st)
-	size := statemachine.EntryOverhead + leaseKeySize + leaseValueSize + len(owner)
+	size := leaseSize(owner)
 	if a.exceedsLeaseShare(store, size) {
 		return op.ErrNoSpace
 	}
@@ -53,12 +54,20 @@ func (a *App) grant(id, ttl, sentUS int64, st statemachine.State) op.Error {
 // exceedsLeaseShare reports whether another lease of the given size would take the caller beyond its share of the room
 // for leases. Leases belong to no space, so no quota would keep a writer from filling the store with them.
 func (a *App) exceedsLeaseShare(store occupancy, size int) bool {
-	if a.writer == nil {
+	if !a.standing.writes() {
 		return false
 	}
 
-	share := min(a.writer.quotas, store.limit/16/len(a.writers))
-	return (a.leases.owned[a.caller]+1)*size > share
+	// The clients of an ending have one share between them, or an organisation could get more by granting more names.
+	most := store.limit / 16 / (len(a.writers) + len(a.endings))
+	fits := func(w *writer, used int) bool { return w != nil && used+size <= min(w.quotas, most) }
+	return !fits(a.standing.byName, a.leases.owned[a.caller]*size) &&
+		!fits(a.standing.byEnding, a.leases.endingBytes[rules.EndingOf(a.caller)])
+}
+
+// leaseSize returns what a lease adds to the state.
+func leaseSize(owner string) int {
+	return statemachine.EntryOverhead + leaseKeySize + leaseValueSize + len(owner)
 }
 
 // keepAlive renews a lease and returns its TTL, or 0 if it does not exist.

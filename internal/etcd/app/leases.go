@@ -6,6 +6,7 @@ import (
 	"github.com/RaduBerinde/btreemap"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 type lease struct {
@@ -36,6 +37,9 @@ type leases struct {
 	byExpiry *btreemap.BTreeMap[expiry, *lease]
 	owned    map[string]int // the number of leases of each owner
 
+	// endingBytes holds the size of the leases whose owners have each ending.
+	endingBytes map[string]int
+
 	// batch is the batch that is being executed. renewedIn is the last one that granted or renewed any lease, and
 	// removedIn the last that removed one.
 	batch, renewedIn, removedIn uint64
@@ -44,8 +48,9 @@ type leases struct {
 func newLeases() leases {
 	const degree = 16
 	return leases{
-		owned: make(map[string]int),
-		byID:  btreemap.New[uint64, *lease](degree, cmp.Compare[uint64]),
+		owned:       make(map[string]int),
+		endingBytes: make(map[string]int),
+		byID:        btreemap.New[uint64, *lease](degree, cmp.Compare[uint64]),
 		byExpiry: btreemap.New[expiry, *lease](degree, func(a, b expiry) int {
 			return cmp.Or(cmp.Compare(a.deadlineUS, b.deadlineUS), cmp.Compare(a.id, b.id))
 		}),
@@ -70,19 +75,28 @@ func (ls *leases) next() *lease {
 func (ls *leases) add(l *lease) {
 	l.renewedIn = ls.batch
 	ls.renewedIn = ls.batch
-	ls.owned[l.owner]++
+	ls.count(l.owner, 1)
 	ls.byID.ReplaceOrInsert(uint64(l.id), l)
 	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
 }
 
 func (ls *leases) remove(l *lease) {
 	ls.removedIn = ls.batch
-	ls.owned[l.owner]--
-	if ls.owned[l.owner] == 0 {
-		delete(ls.owned, l.owner)
-	}
+	ls.count(l.owner, -1)
 	ls.byID.Delete(uint64(l.id))
 	ls.byExpiry.Delete(l.expiry())
+}
+
+// count records that an owner has n more leases.
+func (ls *leases) count(owner string, n int) {
+	add := func(sums map[string]int, key string, n int) {
+		sums[key] += n
+		if sums[key] == 0 {
+			delete(sums, key)
+		}
+	}
+	add(ls.owned, owner, n)
+	add(ls.endingBytes, rules.EndingOf(owner), n*leaseSize(owner))
 }
 
 func (ls *leases) renew(l *lease, deadlineUS int64) {

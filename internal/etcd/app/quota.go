@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -23,7 +24,9 @@ type tenancy struct {
 	generation uint64  // changes whenever the spaces do
 	quotas     int     // the sum of all quotas
 	usage      []usage // one element for each space
-	writers    map[string]*writer
+
+	// writers holds the names that the spaces list, and endings the endings that they list.
+	writers, endings map[string]*writer
 }
 
 // hasRulesV3 reports whether the rules had reached version 3 when the spaces were last loaded.
@@ -33,7 +36,7 @@ func (t *tenancy) hasRulesV3() bool { return impliesRulesV3(t.generation) }
 // one. That version introduced spaces, so the generation is 0 until then.
 func impliesRulesV3(generation uint64) bool { return generation > 0 }
 
-// A writer is a name that at least one space lists.
+// A writer is a name or an ending that at least one space lists.
 type writer struct {
 	quotas   int // the sum of the quotas of its spaces
 	compacts bool
@@ -78,7 +81,9 @@ func (a *App) loadSpaces(st statemachine.View) {
 	}
 
 	old := a.tenancy
-	a.tenancy = tenancy{spaces: spaces, generation: generation, writers: make(map[string]*writer)}
+	a.tenancy = tenancy{
+		spaces: spaces, generation: generation, writers: make(map[string]*writer), endings: make(map[string]*writer),
+	}
 
 	// Leases refer to the spaces by their indexes, which may have shifted.
 	samePrefix := func(s, t statemachine.Space) bool { return s.Prefix == t.Prefix }
@@ -93,22 +98,40 @@ func (a *App) loadSpaces(st statemachine.View) {
 			a.usage = append(a.usage, a.measure(st, s.Prefix))
 		}
 		a.quotas += s.Quota
-		a.addWriters(s)
+		credit(a.writers, s.Writers, s)
+		credit(a.endings, s.Endings, s)
 	}
 }
 
-// addWriters credits the writers of s with its quota and its right to compact.
-func (t *tenancy) addWriters(s statemachine.Space) {
-	for _, name := range s.Writers {
-		w := t.writers[name]
+// credit credits the writers with the given names with the quota of s and its right to compact.
+func credit(writers map[string]*writer, names []string, s statemachine.Space) {
+	for _, name := range names {
+		w := writers[name]
 		if w == nil {
 			w = &writer{}
-			t.writers[name] = w
+			writers[name] = w
 		}
 
 		w.quotas += s.Quota
 		w.compacts = w.compacts || s.Compact
 	}
+}
+
+// A standing says how the spaces list a client. A field is nil if no space lists it in that way.
+type standing struct{ byName, byEnding *writer }
+
+func (t *tenancy) standingOf(client string) standing {
+	s := standing{byName: t.writers[client]}
+	if len(t.endings) > 0 {
+		s.byEnding = t.endings[rules.EndingOf(client)]
+	}
+	return s
+}
+
+func (s standing) writes() bool { return s.byName != nil || s.byEnding != nil }
+
+func (s standing) compacts() bool {
+	return (s.byName != nil && s.byName.compacts) || (s.byEnding != nil && s.byEnding.compacts)
 }
 
 // measure works out the usage of a space from its records. It visits deleted keys too, because their history counts.

@@ -1,10 +1,6 @@
 package app
 
-import (
-	"slices"
-
-	"github.com/pbft-go/pbft/internal/etcd/op"
-)
+import "github.com/pbft-go/pbft/internal/etcd/op"
 
 // permits reports whether the spaces allow the caller to execute o.
 func (a *App) permits(o *op.Op) bool {
@@ -16,11 +12,11 @@ func (a *App) permits(o *op.Op) bool {
 	case op.KindRequest:
 		return a.mayWrite(&o.Request)
 	case op.KindCompact, op.KindRaise:
-		return a.writer != nil && a.writer.compacts
+		return a.standing.compacts()
 	case op.KindGrant:
-		return a.writer != nil
+		return a.standing.writes()
 	case op.KindRevoke, op.KindKeepAlive:
-		return a.writer != nil && a.mayUse(a.leases.get(o.Lease), o.Kind)
+		return a.standing.writes() && a.mayUse(a.leases.get(o.Lease), o.Kind)
 	}
 	return true
 }
@@ -60,12 +56,12 @@ func (a *App) mayUse(l *lease, kind op.Kind) bool {
 	}
 
 	revokes := kind == op.KindRevoke
-	ownerIsWriter := a.writers[l.owner] != nil
+	ownerIsWriter := a.standingOf(l.owner).writes()
 	switch {
 	case l.owner != "" && (!revokes || ownerIsWriter):
 		return false
 	case revokes && l.keys == 0: // No key shows whose lease this is.
-		return a.writer.compacts
+		return a.standing.compacts()
 	case l.checkedIn == a.serial: // A transaction may name the lease thousands of times.
 		return true
 	}
@@ -81,7 +77,7 @@ func (a *App) mayWriteKeysOf(l *lease, kind op.Kind) bool {
 	}
 
 	for _, c := range l.spaces {
-		if c.space == outsideSpaces || !slices.Contains(a.spaces[c.space].Writers, a.caller) {
+		if c.space == outsideSpaces || !a.spaces[c.space].Lists(a.caller) {
 			return false
 		}
 	}

@@ -23,7 +23,7 @@ type simpleWrites struct {
 // admitSimpleWrite reports whether an operation that admit has refused may run anyway, and if so counts it.
 func (a *App) admitSimpleWrite(data []byte) bool {
 	s := &a.simple
-	hasRoom := a.mayExceedBudget() && s.total < batchSimpleWrites && s.byName[a.caller] < nameSimpleWrites
+	hasRoom := a.mayExceedBudget() && s.total < batchSimpleWrites && s.byName[a.account] < nameSimpleWrites
 	if !hasRoom || len(data) > simpleWriteBytes || op.KindOf(data)&op.ExtendedBit == 0 || !op.IsSimpleWrite(data) {
 		return false
 	}
@@ -32,6 +32,6 @@ func (a *App) admitSimpleWrite(data []byte) bool {
 		s.byName = make(map[string]int)
 	}
 	s.total++
-	s.byName[a.caller]++
+	s.byName[a.account]++
 	return true
 }

@@ -15,15 +15,17 @@ const (
 	opSetSpace    = 7
 	opRemoveSpace = 8
 
-	maxPrefix  = 128
-	maxWriters = 64
-	maxQuota   = 1 << 50
+	maxPrefix = 128
+	maxQuota  = 1 << 50
 )
+
+// MaxWriters is the maximum number of writers of a space.
+const MaxWriters = 64
 
 // ActSpace is the kind of act that sets or removes a space.
 const ActSpace = "space"
 
-// A Space is the operation that sets a space or, if it has no writers, removes one. It can be converted to
+// A Space is the operation that sets a space or, if it has no writers, removes one. Package tenancy converts it to
 // statemachine.Space, which describes the fields.
 type Space struct {
 	Prefix  string
@@ -69,15 +71,15 @@ func ParseSpace(op []byte) (*Space, error) {
 		s.Quota = int(r.U64())
 		s.Compact = r.U8() == 1
 	}
-	for r.Len() > 0 && r.Err() == nil && len(s.Writers) <= maxWriters {
+	for r.Len() > 0 && r.Err() == nil && len(s.Writers) <= MaxWriters {
 		s.Writers = append(s.Writers, string(r.Bytes()))
 	}
 
 	switch {
 	case len(s.Prefix) > maxPrefix || !utf8.ValidString(s.Prefix):
 		return nil, fmt.Errorf("a prefix must be valid UTF-8 of at most %d bytes, got %.200q", maxPrefix, s.Prefix)
-	case len(s.Writers) > maxWriters:
-		return nil, fmt.Errorf("the space %q has more than %d writers: let some of them share a name", s.Prefix, maxWriters)
+	case len(s.Writers) > MaxWriters:
+		return nil, fmt.Errorf("the space %q has more than %d writers: let some of them share a name", s.Prefix, MaxWriters)
 	case uint64(s.Quota) > maxQuota:
 		return nil, fmt.Errorf("a quota must be between 0 and %d bytes, got %d", int64(maxQuota), s.Quota)
 	case !bytes.Equal(s.AppendOp(nil), op):

@@ -42,6 +42,7 @@
 //	owners.go    the names of organisations
 //	leaving.go   replicas that wait for their removal
 //	rights.go    the narrow rights
+//	own_spaces.go the spaces of the organisations (since version 10)
 //	spaces.go    spaces
 //	version4.go  early commits (since version 4, like the following)
 //	grants.go    stricter rules for grants

@@ -79,6 +79,7 @@ func (l KeyLimits) Values() (values []Value) {
 // Omitted returns the values of the settings that are left out while they have their defaults.
 func Omitted() map[string]string {
 	values := map[string]string{AdminQuorumName: "1", RulesVersionName: "0", AppVersionName: "0"}
+	values[OwnSpacesName] = OwnSpacesOff
 	for _, v := range (KeyLimits{}).all() {
 		values[v.Name] = v.Value
 	}
@@ -107,6 +108,7 @@ func RefuseKeyLimits(inForce uint64, settings []byte) error {
 	}
 
 	r.knowsKeys = false
+	r.knowsOwnSpaces = false
 	_, err := r.settings()
 	return err
 }

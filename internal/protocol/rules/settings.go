@@ -49,7 +49,8 @@ type Settings struct {
 
 	Organisations string // the canonical form of Owners
 
-	Keys KeyLimits
+	Keys      KeyLimits
+	OwnSpaces int // 0 if the settings omit it
 
 	StateMachine       string
 	ClientAuth         string
@@ -123,7 +124,8 @@ func (s *Settings) Agreed() []Value {
 	if s.Organisations != "" {
 		values = append(values, Value{OrganisationsName, s.Organisations})
 	}
-	return append(values, s.Keys.Values()...)
+	values = append(values, s.Keys.Values()...)
+	return append(values, s.ownSpacesValues()...)
 }
 
 // protocolLimits returns the protocol's constants that the digest covers, even though they cannot be changed.

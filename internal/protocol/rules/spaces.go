@@ -30,13 +30,9 @@ const (
 	ManagerReserved Text = "%q manages a writer of the space %q, so only the administrators may make this grant"
 )
 
-// CheckQuotas returns an error if a state of limit bytes cannot honour quotas with the given sum. The etcd application
-// needs as much again for recent history, and begins to discard history when the state is three quarters full.
+// CheckQuotas returns an error if a state of limit bytes cannot honour quotas with the given sum.
 func CheckQuotas(sum, limit int, settings []byte) error {
-	room := limit
-	if ValuesOf(settings)["state_machine"] == "etcd" {
-		room = limit / 8 * 3
-	}
+	room := QuotaRoom(ValuesOf(settings)["state_machine"], limit)
 	if limit > 0 && sum > room {
 		return QuotasTooLarge.Err(sum, limit, room)
 	}

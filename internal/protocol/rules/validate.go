@@ -27,6 +27,8 @@ type strictReader struct {
 	owners       string            // the organisations, which only version 3 takes
 	knowsKeys    bool              // whether it takes the settings for idempotency keys, as version 7 does
 	err          error             // the first problem
+
+	knowsOwnSpaces bool // whether it takes own_spaces, as version 10 does
 }
 
 // readVersioned validates settings that name a version of the rules, even an unknown one.
@@ -39,7 +41,7 @@ func readVersioned(values map[string]string, placeholders bool) (*Settings, erro
 // newStrictReader returns a reader that knows the settings of the version that values name.
 func newStrictReader(values map[string]string) *strictReader {
 	version := versionsIn(values).Rules
-	r := &strictReader{rest: maps.Clone(values), knowsKeys: version >= KeysSince}
+	r := &strictReader{rest: maps.Clone(values), knowsKeys: version >= KeysSince, knowsOwnSpaces: version >= OwnSpacesSince}
 	if version >= OrganisationsSince && values[OrganisationsName] != "" {
 		r.owners = values[OrganisationsName]
 		delete(r.rest, OrganisationsName)
@@ -71,6 +73,7 @@ func (r *strictReader) settings() (*Settings, error) {
 		s.Admins = append(s.Admins, r.key(adminName(i)))
 	}
 	s.Keys = r.keyLimits()
+	s.OwnSpaces = r.ownSpaces()
 	if r.err == nil && len(r.rest) > 0 {
 		r.err = unknownSetting.Err(shorten(slices.Min(slices.Collect(maps.Keys(r.rest)))))
 	}

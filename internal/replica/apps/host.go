@@ -8,6 +8,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
 // A Host wraps an application for the engine. It has all the optional methods, whether the application has them or not,
@@ -58,6 +59,12 @@ func (h Host) OrderedPrefixes() []string {
 func (h Host) RunsKV() bool {
 	_, isKV := h.strict.(strictKV)
 	return isKV
+}
+
+// RunsLog reports whether the application is exactly log, which ignores the spaces.
+func (h Host) RunsLog() bool {
+	_, isLog := h.app.(log.Log)
+	return isLog
 }
 
 // Restored implements statemachine.Restorer. It does nothing if the application is not a Restorer.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/protocol/tenancy"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -33,16 +33,16 @@ func (s *Sandbox) SetSpace(space statemachine.Space) error {
 // the rules.
 func (s *Sandbox) loadSpaces() error {
 	for i := range rules.MaxSpaces {
-		op, _ := s.Store.Mark([]byte{'S', byte(i)})
-		if len(op) == 0 {
+		entry, _ := s.Store.Mark([]byte{'S', byte(i)})
+		if len(entry) == 0 {
 			break
 		}
 
-		space, err := request.ParseSpace(op)
+		space, err := tenancy.Decode(entry)
 		if err != nil {
 			return fmt.Errorf("space %d: %w", i, err)
 		}
-		if err := s.SetSpace(statemachine.Space(*space)); err != nil {
+		if err := s.SetSpace(space); err != nil {
 			return err
 		}
 	}
