@@ -162,6 +162,9 @@ func planEdit(ctx context.Context, view *clusterview.View, names namesSource, ed
 	if len(keys.Values()) > 0 && m.Config.RulesVersion < rules.KeysSince {
 		return nil, &RejectedError{rules.ErrNoKeys.Error() + "; do that first, in a change of its own"}
 	}
+	if next.OwnSpaces > 0 && m.Config.RulesVersion < rules.OwnSpacesSince {
+		return nil, &RejectedError{errNoOwnSpaces}
+	}
 
 	settings, err := membership.Settings(&next)
 	if err != nil {
@@ -185,6 +188,7 @@ func planEdit(ctx context.Context, view *clusterview.View, names namesSource, ed
 
 	plan.Changes = describeChange(m.Config, &next)
 	plan.Changes = append(plan.Changes, describeClients(grantsOf(ctx, view), m.Config, &next, plan.note.Organisation)...)
+	plan.Changes = append(plan.Changes, m.describeOwnSpaces(ctx, m.Config, &next)...)
 	plan.Changes = append(plan.Changes, founding.AuthorWarnings(m.Config, &next, m.own, plan.note.Organisation)...)
 	plan.Changes = append(plan.Changes, m.keyWarnings(&next)...)
 	plan.Changes = append(plan.Changes, m.chargeWarnings(ctx, &next)...)

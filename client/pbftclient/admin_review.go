@@ -139,6 +139,7 @@ func (a *agenda) reviewChange(ctx context.Context, r *Review, base *config.Confi
 		r.Changes = []string{fmt.Sprintf("make a change that this client does not understand: %v", err)}
 	case base != nil && r.State == ProposalOpen:
 		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
+			a.describeOwnSpaces(ctx, base, next),
 			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next),
 			a.chargeWarnings(ctx, next), a.indispensableWarnings(next), a.names.warnings(base, next))
 	default:

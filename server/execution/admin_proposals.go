@@ -94,6 +94,7 @@ func (e *Engine) enact(
 	e.recordAct(act)
 
 	if op.Change != nil {
+		e.settleSpaces(before, act)
 		e.settleClients(before, op.Organisation, act, exec.N, out)
 	}
 	return result, nil

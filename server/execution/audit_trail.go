@@ -118,6 +118,7 @@ func (e *Engine) beginTrail(kind string, settings []byte) {
 	for i := range count {
 		e.appendAct(new(act(i + 1)))
 	}
+	e.foundSpaces(settings)
 }
 
 // opening describes what a state without a trail still knows: the recorded proposals, then the settings in an act of
@@ -174,6 +175,7 @@ func (e *Engine) recordBreak(kind string, before, after []byte, changes ...reque
 	a := request.Act{Kind: kind, Changes: append(changes, compareSettings(before, after)...)}
 	nameMembers(&a, rules.OwnersOf(before))
 	e.appendAct(&a)
+	e.recoverSpaces(before, after)
 
 	leaving, renamed := e.followOrganisations(before, after)
 	if e.cfg.Limits.Signed && len(leaving)+len(renamed) > 0 {
