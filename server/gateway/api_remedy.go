@@ -21,8 +21,7 @@ func (s *Server) notARead() error {
 	return errNotARead
 }
 
-// withRemedy returns a response's warning, which may be nil, extended if the result shows that the rules are too old
-// for an operation of kv.
+// withRemedy returns a response's warning, which may be nil, extended by any remedy for a result of kv.
 func (s *Server) withRemedy(warning *string, op, result []byte) *string {
 	remedy := kvop.Remedy(op, result)
 	switch {

@@ -18,9 +18,12 @@ var lacksJSON = []string{phrase.NeedsKey, phrase.UnknownCommand, phrase.LongKey}
 // shortestKept is the length of the beginning that an idempotency key keeps of a longer result.
 const shortestKept = 40
 
-// Remedy returns what to do about a result that shows the cluster's rules to be too old for an operation, or "" if the
-// result shows nothing of the kind. The beginning that an idempotency key keeps of it is enough.
+// Remedy returns what to do about a result that shows the cluster's rules to be too old for an operation, or a key to be
+// outside the caller's spaces, and "" for any other. The beginning that an idempotency key keeps of it is enough.
 func Remedy(op, result []byte) string {
+	if isOutsideSpaces(result) {
+		return outsideSpaces
+	}
 	if !bytes.HasPrefix(result, []byte("ERROR ")) || !IsJSON(op) {
 		return ""
 	}
@@ -76,14 +79,7 @@ func takesForText(result []byte) bool {
 }
 
 // isIndexFull reports whether a result refuses a step or an operation because too many keys are waiting to expire.
-func isIndexFull(result []byte) bool {
-	place := "ERROR "
-	var step int
-	if _, err := fmt.Sscanf(string(result), phrase.Step, &step); err == nil {
-		place = fmt.Sprintf(phrase.Step+": ", step)
-	}
-	return isKeptOf(place+phrase.TooManyExpiries, result)
-}
+func isIndexFull(result []byte) bool { return refusesFor(phrase.TooManyExpiries, result) }
 
 func isResultOf(err error, result []byte) bool { return isKeptOf("ERROR "+err.Error(), result) }
 

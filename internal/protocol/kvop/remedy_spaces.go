@@ -1,0 +1,29 @@
+package kvop
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// outsideSpaces is the remedy for statemachine.ErrNotWriter, whose frozen text says only where to look.
+const outsideSpaces = "begin the key with the prefix of a space that lists this client, which is usually north/ for a " +
+	"client such as erp@north; an administrator's key writes in no space, and keys or locks that organisations share " +
+	"need a shared one (see docs/spaces.md)"
+
+// isOutsideSpaces reports whether a result refuses a step or an operation because the spaces do not let its client write.
+func isOutsideSpaces(result []byte) bool {
+	return bytes.HasPrefix(result, []byte("ERROR ")) && refusesFor(statemachine.ErrNotWriter.Error(), result)
+}
+
+// refusesFor reports whether a result refuses a step or an operation for the given reason.
+func refusesFor(reason string, result []byte) bool {
+	place := "ERROR "
+	var step int
+	if _, err := fmt.Sscanf(string(result), phrase.Step, &step); err == nil {
+		place = fmt.Sprintf(phrase.Step+": ", step)
+	}
+	return isKeptOf(place+reason, result)
+}
