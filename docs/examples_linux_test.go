@@ -40,6 +40,7 @@ func TestTheExamplesRunAsPrinted(t *testing.T) {
 	installCommands(t)
 	t.Run("install", followTheFirstStepsOfInstalling)
 	t.Run("tutorial", followTheTutorial)
+	t.Run("founding", followTheFounding)
 	t.Run("programs", followThePageOnPrograms)
 	t.Run("help", followTheHelp)
 }

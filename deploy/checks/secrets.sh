@@ -62,7 +62,8 @@ found() {
   done
   ln -s /run/keys/2/key.pem 2/replica.pem
 
-  pbftd assemble {0,1,2,3}.txt --dir /run/founding/0 --set state_machine=kv --set admin_quorum=1 >>setup.log 2>&1
+  pbftd assemble {0,1,2,3}.txt --dir /run/founding/0 --set state_machine=kv --set admin_quorum=1 \
+    --set own_spaces=off >>setup.log 2>&1
   for dir in . 0 1 2 3; do
     cp /run/founding/0/{pbft.yaml,cluster.crt} "$dir"
   done

@@ -44,8 +44,8 @@ func (e *Engine) grantedEndings() tenancy.Granted {
 	return granted
 }
 
-// checkEndings refuses an ending that belongs to no organisation, because anybody might come to have it.
-func (e *Engine) checkEndings(s statemachine.Space) error {
+// checkWriterEndings refuses an ending that belongs to no organisation, because anybody might come to have it.
+func (e *Engine) checkWriterEndings(s statemachine.Space) error {
 	if len(s.Endings) == 0 {
 		return nil
 	}

@@ -97,7 +97,7 @@ func (e *Engine) planSpace(op *request.Space) (statemachine.Spaces, error) {
 		list = slices.Insert(list, i, space)
 	}
 
-	if err := cmp.Or(e.checkEnforcement(), e.checkEndings(space)); err != nil {
+	if err := cmp.Or(e.checkEnforcement(), e.checkWriterEndings(space)); err != nil {
 		return nil, err
 	}
 

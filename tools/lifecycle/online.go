@@ -172,7 +172,8 @@ func (r *run) changeAdmins(ctx context.Context, s *step) error {
 		return err
 	}
 	setAdmins := func(from, to *model) error {
-		return r.change(ctx, s, from, to, "member", "set", "admins="+strings.Join(r.adminKeys(to), ","))
+		admins := "admins=" + strings.Join(r.adminKeys(to), ",")
+		return r.change(ctx, s, from, to, "member", "set", admins, fmt.Sprint("admin_quorum=", max(to.approvals, 1)))
 	}
 	both := s.before.clone()
 	both.admins = append(both.admins, s.after.admin())

@@ -152,9 +152,9 @@ func TestADescriptionProvesBothKeysAndTheAddress(t *testing.T) {
 func TestEverybodyAssemblesTheSameCluster(t *testing.T) {
 	for n, quorum := range map[int]int{4: 3, 5: 4, 7: 5} {
 		all := founders(t, n)
-		c := assemble(t, all, map[string]string{"state_machine": "kv", "max_state_bytes": "4 GiB"})
+		c := assemble(t, all, map[string]string{"state_machine": "kv", "max_state_bytes": "4 GiB", "own_spaces": "off"})
 		slices.Reverse(all)
-		again := assemble(t, all, map[string]string{"max_state_bytes": "4 GiB", "state_machine": "kv"})
+		again := assemble(t, all, map[string]string{"own_spaces": "off", "max_state_bytes": "4 GiB", "state_machine": "kv"})
 		if !bytes.Equal(c.File, again.File) || !bytes.Equal(c.Certificates, again.Certificates) {
 			t.Errorf("the result depends on the order of the descriptions:\n%s\n%s", c.File, again.File)
 		}

@@ -95,7 +95,7 @@ func TestTheAdministratorGetsAnotherKey(t *testing.T) {
 		file := filepath.Join(t.TempDir(), adminKey)
 		old, next := r.Config.Admins[0], keyFile(t, file)
 		r.wants(t, exitFailed, "admins must include your own key", "member", "set", "admins="+next)
-		r.wants(t, exitOK, "epoch 1 begins", "member", "set", "admins="+old+", "+next)
+		r.wants(t, exitOK, "epoch 1 begins", "member", "set", "admins="+old+", "+next, "admin_quorum=1")
 		r.wants(t, exitOK, "epoch 2 begins", "--key", file, "member", "set", "admins="+next)
 		r.want(t, exitOK, "--key", file, "submit", "put a b")
 		r.want(t, exitRefused, "submit", "--client", "admin", "put a c")

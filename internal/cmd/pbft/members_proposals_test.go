@@ -44,7 +44,7 @@ func (r *running) fourAdmins(t *testing.T) (all []actor) {
 	for range 4 {
 		all = append(all, r.newActor(t, "admin"))
 	}
-	r.want(t, exitOK, "member", "set", setAdmins(all...)+","+r.Config.Admins[0])
+	r.want(t, exitOK, "member", "set", setAdmins(all...)+","+r.Config.Admins[0], "admin_quorum=1")
 	all[0].wants(t, exitOK, "begins", "member", "set", setAdmins(all...))
 	return all
 }

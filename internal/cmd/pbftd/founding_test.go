@@ -38,7 +38,7 @@ func describeAll(t *testing.T) (files []string) {
 	t.Chdir(t.TempDir())
 	for _, org := range []string{"a", "b", "c", "d"} {
 		writeText(t, org+".txt", runs(t, exitOK, "created "+filepath.Join(org, adminKey), "describe", "--dir", org,
-			org+".example"))
+			org+".example", "--name", org))
 		files = append(files, org+".txt")
 	}
 	return files
@@ -86,7 +86,8 @@ func TestFoundingOverwritesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	writeText(t, "a.txt", runs(t, exitOK, beforeNonce(string(first)), "describe", "--dir", "a", "a.example:30000"))
+	writeText(t, "a.txt", runs(t, exitOK, beforeNonce(string(first)), "describe", "--dir", "a", "a.example:30000",
+		"--name", "a"))
 	runs(t, exitUsage, "port", "describe", "--dir", "e", "e.example:0")
 	if exists("e") {
 		t.Error("an invalid address has left files behind")

@@ -127,6 +127,11 @@ func obstacleTo(prefix string, list statemachine.Spaces) string {
 
 // Follow returns a space with the endings that stand for the same organisations after the change.
 func (c *Change) Follow(s statemachine.Space) statemachine.Space {
+	// Settings that name nobody leave the clients with their organisations too, and nobody else can grant their endings.
+	if len(c.next.names) == 0 {
+		return s
+	}
+
 	var kept, added []string
 	for _, ending := range s.Endings {
 		owner := c.granted.Owner(ending, c.was)
