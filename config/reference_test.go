@@ -95,6 +95,8 @@ func allowedText(k kind) string {
 		return bytesText(k.low) + " to " + bytesText(k.high)
 	case sizeOrAll:
 		return allowedText(k.size) + ", or " + allWord
+	case sizeOrOff:
+		return allowedText(k.size) + ", or " + rules.OwnSpacesOff
 	case seconds:
 		return fmt.Sprintf("%v to %v", k.low.Seconds(), k.high.Seconds())
 	case retention:

@@ -14,6 +14,7 @@ func TestEveryAgreedKeyIsASetting(t *testing.T) {
 	c := defaults()
 	c.RulesVersion, c.AppVersion, c.AdminQuorum = 1, 1, 2 // Agreed omits these keys while they have their defaults.
 	c.IdempotencyRetention, c.IdempotencyMemory = time.Hour, 1<<20
+	c.OwnSpaces = 1 << 20
 	c.Nodes, c.Organisations = make([]Node, 1), "north=0"
 	for _, k := range keysOf(c) {
 		if covered := slices.Contains(c.Agreed(), Value{k.name, k.kind.text()}); covered != k.agreed {

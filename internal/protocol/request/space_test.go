@@ -19,7 +19,7 @@ func TestASpaceHasOneEncodingWithinItsLimits(t *testing.T) {
 		t.Errorf("got %q, want %q", got, spaceVector)
 	}
 	var many []string
-	for i := range maxWriters + 1 {
+	for i := range MaxWriters + 1 {
 		many = append(many, strconv.Itoa(i))
 	}
 	long := strings.Repeat("x", maxPrefix)
