@@ -193,6 +193,10 @@ func TestTheSpacesFollowASealAndARestore(t *testing.T) {
 		if used {
 			tenantsOf(t, l).hire(0, "erp@north")
 		}
+		for l.lastN < 4 { // Null batches lead to a checkpoint, without counting as the cluster's first.
+			l.Execute(&consensus.Exec{N: l.lastN + 1, Checkpoint: l.lastN == 3})
+		}
+		l.finishCheckpoint()
 
 		restored := restoredFrom(l, newKV(), func(c *Config) { jointStore(c); c.Agreed, c.Epoch = after, 1 })
 		restored.RecordRestore(l.cfg.Cluster, l.cfg.Agreed)

@@ -16,7 +16,7 @@ func TestAWriterOutsideItsSpaceIsToldWhereToWrite(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t, "state_machine: kv", "ckpt_interval: 8", "own_spaces: 1 MiB",
+		r := startSigned(t, "state_machine: kv", "rules_version: 10", "ckpt_interval: 8", "own_spaces: 1 MiB",
 			"organisations: north=0 south=1 east=2 west=3")
 		r.wants(t, exitOK, "@south", "space", "list")
 		r.wants(t, exitApplication, "an administrator's key writes in no space", "put", "north/colour", "red")
