@@ -74,6 +74,12 @@ func (m *members) describeOwnSpaces(ctx context.Context, from, to *config.Config
 		old = append(old, s.under(from.RulesVersion))
 	}
 
+	// Only the replicas remember who had which name before the settings omitted them all.
+	hasEndings := func(s statemachine.Space) bool { return len(s.Endings) > 0 }
+	if from.Organisations == "" && slices.ContainsFunc(old, hasEndings) {
+		return []string{"let the spaces follow the keys of the organisations that they list"}
+	}
+
 	change := tenancy.NewChange(config.EncodeValues(from.Agreed()), config.EncodeValues(to.Agreed()), granted)
 	list, err := change.Apply(old)
 	for _, s := range list {
