@@ -63,7 +63,7 @@ func (e *Engine) checkWriterEndings(s statemachine.Space) error {
 // checkNewcomers refuses settings that add an organisation whose space cannot be created.
 func (e *Engine) checkNewcomers(settings []byte) error {
 	// The granted endings decide only who writes, and not which spaces there are.
-	_, err := tenancy.NewChange(e.latestSettings(), settings, nil).Apply(e.nextSpaces())
+	_, err := tenancy.NewChange(e.lastNamed(e.latestSettings()), settings, nil).Apply(e.nextSpaces())
 	return err
 }
 
@@ -94,7 +94,7 @@ func (e *Engine) followWithSpaces(before, after []byte, act request.Act) []reque
 		return nil
 	}
 
-	change := tenancy.NewChange(before, after, e.grantedEndings())
+	change := tenancy.NewChange(e.lastNamed(before), after, e.grantedEndings())
 	old := e.storedSpaces()
 	list, _ := change.Apply(old) // checkNewcomers has passed, unless this is a recovery, which must go on.
 

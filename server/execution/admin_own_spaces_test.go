@@ -253,6 +253,16 @@ func TestTheSpacesFollowTheProposalThatChangesTheOrganisations(t *testing.T) {
 	}
 }
 
+func TestTheSpacesOutlastSettingsThatNameNobody(t *testing.T) {
+	l := newLab(t, newKV(), jointStore)
+	c := tenantsOf(t, l)
+	c.reorganise("", "")
+	wantSpaces(t, "without names", l.spaces(), foundersSpaces)
+
+	c.reorganise("", "south north east")
+	wantSpaces(t, "with swapped names", l.spaces(), "east/ @east; north/ @south; south/ @north")
+}
+
 func TestAProposedSpaceDoesNotOutliveTheNamesThatItLists(t *testing.T) {
 	for _, recovers := range []bool{false, true} {
 		l := newLab(t, newKV(), jointStore)
