@@ -50,7 +50,7 @@ const needsKV = `this call needs the application kv, which "pbftd init DIR --app
 // failure returns the error for a result that is none of the usual ones.
 func failure(r pbftclient.Result) *ApplicationError {
 	if idempotency.IsError(r.Value) {
-		return applicationError(r, "")
+		return applicationError(r, kvop.SpaceRemedy(r.Value))
 	}
 	return applicationError(r, needsKV)
 }

@@ -18,11 +18,11 @@ var lacksJSON = []string{phrase.NeedsKey, phrase.UnknownCommand, phrase.LongKey}
 // shortestKept is the length of the beginning that an idempotency key keeps of a longer result.
 const shortestKept = 40
 
-// Remedy returns what to do about a result that shows the cluster's rules to be too old for an operation, or a key to be
-// outside the caller's spaces, and "" for any other. The beginning that an idempotency key keeps of it is enough.
+// Remedy returns what to do about a result that shows the cluster's rules to be too old for an operation, or a key to
+// be outside the caller's spaces, and "" for any other. The beginning that an idempotency key keeps of it is enough.
 func Remedy(op, result []byte) string {
-	if isOutsideSpaces(result) {
-		return outsideSpaces
+	if remedy := SpaceRemedy(result); remedy != "" {
+		return remedy
 	}
 	if !bytes.HasPrefix(result, []byte("ERROR ")) || !IsJSON(op) {
 		return ""

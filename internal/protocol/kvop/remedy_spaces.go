@@ -8,14 +8,15 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// outsideSpaces is the remedy for statemachine.ErrNotWriter, whose frozen text says only where to look.
-const outsideSpaces = "begin the key with the prefix of a space that lists this client, which is usually north/ for a " +
-	"client such as erp@north; an administrator's key writes in no space, and keys or locks that organisations share " +
-	"need a shared one (see docs/spaces.md)"
-
-// isOutsideSpaces reports whether a result refuses a step or an operation because the spaces do not let its client write.
-func isOutsideSpaces(result []byte) bool {
-	return bytes.HasPrefix(result, []byte("ERROR ")) && refusesFor(statemachine.ErrNotWriter.Error(), result)
+// SpaceRemedy returns what to do if a result refuses a write outside the caller's spaces, and "" otherwise. The frozen
+// text of that refusal says only where to look.
+func SpaceRemedy(result []byte) string {
+	if !bytes.HasPrefix(result, []byte("ERROR ")) || !refusesFor(statemachine.ErrNotWriter.Error(), result) {
+		return ""
+	}
+	return "begin the key with the prefix of a space that lists this client, which is usually north/ for a client such " +
+		"as erp@north; an administrator's key writes in no space, and keys or locks that organisations share need a " +
+		"shared one (see docs/spaces.md)"
 }
 
 // refusesFor reports whether a result refuses a step or an operation for the given reason.
