@@ -186,7 +186,8 @@ func TestOrganisationsImportWithTheirOwnKeys(t *testing.T) {
 	sites := []site{s, newSite(t), newSite(t), newSite(t)}
 	var descriptions, votes string
 	for i, o := range sites {
-		descriptions = s.appendTo("all.txt", o.run("pbftd describe", host(i), "--name", []string{"north", "south", "east", "west"}[i]))
+		name := []string{"north", "south", "east", "west"}[i]
+		descriptions = s.appendTo("all.txt", o.run("pbftd describe", host(i), "--name", name))
 	}
 	for _, o := range sites {
 		o.run("pbftd assemble --set state_machine=etcd", descriptions)
