@@ -100,7 +100,7 @@ func TestFoundingOverwritesNothing(t *testing.T) {
 
 func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 	files := describeAll(t)
-	writeText(t, "fake.txt", runs(t, exitOK, "", "describe", "--dir", "fake", "d.example"))
+	writeText(t, "fake.txt", runs(t, exitOK, "", "describe", "--dir", "fake", "d.example", "--name=d"))
 	withoutD := append(files[:3:3], "fake.txt")
 	runs(t, exitFailed, "does not belong to any replica", assembleIn("d", withoutD...)...)
 	if exists("d/pbft.yaml") {

@@ -30,7 +30,7 @@ func TestARecoveryGivesAddedAdministratorsAQuorum(t *testing.T) {
 		}
 
 		dir := filepath.Join(t.TempDir(), "new")
-		runs(t, exitOK, "", "restore", backup, dir, four, "-c", j.path(2, defaultConfig))
+		runs(t, exitOK, "", "recover", "restore", backup, dir, four, "--from", j.path(2, defaultConfig))
 		if got := mustLoad(t, filepath.Join(dir, defaultConfig)).AdminQuorum; got != 3 {
 			t.Errorf("the restored cluster has the quorum %d, want 3", got)
 		}

@@ -22,7 +22,7 @@ func rehearse(t *testing.T) (id any) {
 	id = runJSON(t, exitOK, assembleIn("a", files...)...)["cluster_id"]
 
 	removeAll(t, "a/pbft.yaml", "a/cluster.crt")
-	writeText(t, "new.txt", runs(t, exitOK, "existing key", "describe", "--dir", "a", "a.example"))
+	writeText(t, "new.txt", runs(t, exitOK, "existing key", "describe", "--dir", "a", "a.example", "--name=a"))
 	return id
 }
 
@@ -59,7 +59,7 @@ func TestAFounderCannotBeLedBackToTheIDOfARehearsal(t *testing.T) {
 func TestAFounderWhoHasDescribedTwiceIsToldWhatToSend(t *testing.T) {
 	files := describeAll(t)
 	kept := filepath.Join("a", "latest.description")
-	runs(t, exitOK, "replaces your earlier one", "describe", "--dir", "a", "a.example") // The output is lost.
+	runs(t, exitOK, "replaces your earlier one", "describe", "--dir", "a", "a.example", "--name=a") // The output is lost.
 
 	runs(t, exitFailed, "send "+kept+" to the other organisations", assembleIn("a", files...)...)
 	files[0] = kept
@@ -75,7 +75,7 @@ func TestAFounderWhoHasOnlyItsKeysMustDescribeItselfAgain(t *testing.T) {
 	writeText(t, "a/latest.description", "")
 	runs(t, exitFailed, "describe\" again", assembleIn("a", files...)...)
 
-	writeText(t, "a.txt", runs(t, exitOK, "", "describe", "--dir", "a", "a.example"))
+	writeText(t, "a.txt", runs(t, exitOK, "", "describe", "--dir", "a", "a.example", "--name=a"))
 	runs(t, exitOK, "Wrote", assembleIn("a", files...)...)
 }
 

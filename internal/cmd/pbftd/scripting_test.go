@@ -31,7 +31,7 @@ func runJSON(t *testing.T, code int, args ...string) map[string]any {
 
 func TestFoundingACommandAtATimeWithJSON(t *testing.T) {
 	files := describeAll(t)
-	writeText(t, "a.txt", runJSON(t, exitOK, "describe", "--dir", "a", "a.example")["description"].(string))
+	writeText(t, "a.txt", runJSON(t, exitOK, "describe", "--dir", "a", "a.example", "--name=a")["description"].(string))
 	made := runJSON(t, exitOK, assembleIn("a", files...)...)
 	clitest.Want(t, runJSON(t, exitOK, "fingerprint", "--dir", "d", "a/pbft.yaml"),
 		"fingerprint", made["fingerprint"].(string), "own_replica", "3", "admin_quorum", "3")

@@ -43,7 +43,6 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 // what the name refers to.
 var foreign = map[string]string{
 	"admin.pem":              "a file that pbftd init creates",
-	"alice.pem":              "a user's key file",
 	"cluster.crt":            "a file that pbftd init creates",
 	"latest.description":     "a file that pbftd describe creates",
 	"replica.pem":            "a file that pbftd describe creates",
@@ -51,6 +50,7 @@ var foreign = map[string]string{
 	"Mutex.IsOwner":          "a method in etcd's client",
 	"AsyncClient":            "a class of the Python library",
 	"pbft.caller":            "a function that programs call",
+	"pbft.check_space":       "a function that programs call",
 	"pbft.administrator":     "a function that programs call",
 	"pbft.organisation":      "a function that programs call",
 	"pbft.parse_decimal":     "a function that programs call",
