@@ -240,17 +240,17 @@ func TestTheSpacesFollowTheProposalThatChangesTheOrganisations(t *testing.T) {
 	}
 
 	// The results are replicated state, so they are spelled out.
-	for got, want := range map[string]string{
-		c.reorganise("", "nord south east - west"): `ERROR the organisation west cannot get the space "west/", because ` +
-			`that overlaps the space "west/"; choose another name, remove a space first, or set own_spaces=off`,
-		c.vote(spaceOp("w/", 1, "@west")): `ERROR the writer "@west" stands for the clients of an organisation, but none ` +
-			`has that ending: "pbft org list" shows the organisations`,
-		c.vote(spaceOp("n/", 1, "@north")): "space set",
-	} {
-		if got != want {
-			t.Errorf("got %q, want %q", got, want)
+	want := func(got, result string) {
+		t.Helper()
+		if got != result {
+			t.Errorf("got %q, want %q", got, result)
 		}
 	}
+	want(c.reorganise("", "nord south east - west"), `ERROR the organisation west cannot get the space "west/", `+
+		`because that overlaps the space "west/"; choose another name, remove a space first, or set own_spaces=off`)
+	want(c.vote(spaceOp("w/", 1, "@west")), `ERROR the writer "@west" stands for the clients of an organisation, `+
+		`but none has that ending: "pbft org list" shows the organisations`)
+	want(c.vote(spaceOp("n/", 1, "@north")), "space set")
 }
 
 func TestTheSpacesOutlastSettingsThatNameNobody(t *testing.T) {
