@@ -32,6 +32,7 @@ const (
 	ClusterService_Accuse_FullMethodName         = "/pbft.v1.ClusterService/Accuse"
 	ClusterService_GetProgram_FullMethodName     = "/pbft.v1.ClusterService/GetProgram"
 	ClusterService_ReadText_FullMethodName       = "/pbft.v1.ClusterService/ReadText"
+	ClusterService_ListEntries_FullMethodName    = "/pbft.v1.ClusterService/ListEntries"
 	ClusterService_Mirror_FullMethodName         = "/pbft.v1.ClusterService/Mirror"
 	ClusterService_Found_FullMethodName          = "/pbft.v1.ClusterService/Found"
 )
@@ -83,6 +84,10 @@ type ClusterServiceClient interface {
 	GetProgram(ctx context.Context, in *GetProgramRequest, opts ...grpc.CallOption) (*GetProgramResponse, error)
 	// ReadText is like ReadService.Read, but takes the operation and returns the result as text.
 	ReadText(ctx context.Context, in *ReadTextRequest, opts ...grpc.CallOption) (*ReadTextResponse, error)
+	// ListEntries returns one entry, or a page of entries, of kv or of a program. It reflects every
+	// request that was answered before the call, and f+1 replicas have confirmed it. The caller needs
+	// the same right as for Mirror. FAILED_PRECONDITION means that the application has no such entries.
+	ListEntries(ctx context.Context, in *ListEntriesRequest, opts ...grpc.CallOption) (*ListEntriesResponse, error)
 	// Mirror streams the entries under a prefix, and then every put and delete. A replica sends its own
 	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
 	// FAILED_PRECONDITION means that the application cannot be mirrored.
@@ -221,6 +226,16 @@ func (c *clusterServiceClient) ReadText(ctx context.Context, in *ReadTextRequest
 	return out, nil
 }
 
+func (c *clusterServiceClient) ListEntries(ctx context.Context, in *ListEntriesRequest, opts ...grpc.CallOption) (*ListEntriesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListEntriesResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListEntries_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) Mirror(ctx context.Context, in *MirrorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MirrorResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[1], ClusterService_Mirror_FullMethodName, cOpts...)
@@ -297,6 +312,10 @@ type ClusterServiceServer interface {
 	GetProgram(context.Context, *GetProgramRequest) (*GetProgramResponse, error)
 	// ReadText is like ReadService.Read, but takes the operation and returns the result as text.
 	ReadText(context.Context, *ReadTextRequest) (*ReadTextResponse, error)
+	// ListEntries returns one entry, or a page of entries, of kv or of a program. It reflects every
+	// request that was answered before the call, and f+1 replicas have confirmed it. The caller needs
+	// the same right as for Mirror. FAILED_PRECONDITION means that the application has no such entries.
+	ListEntries(context.Context, *ListEntriesRequest) (*ListEntriesResponse, error)
 	// Mirror streams the entries under a prefix, and then every put and delete. A replica sends its own
 	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
 	// FAILED_PRECONDITION means that the application cannot be mirrored.
@@ -348,6 +367,9 @@ func (UnimplementedClusterServiceServer) GetProgram(context.Context, *GetProgram
 }
 func (UnimplementedClusterServiceServer) ReadText(context.Context, *ReadTextRequest) (*ReadTextResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadText not implemented")
+}
+func (UnimplementedClusterServiceServer) ListEntries(context.Context, *ListEntriesRequest) (*ListEntriesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListEntries not implemented")
 }
 func (UnimplementedClusterServiceServer) Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error {
 	return status.Error(codes.Unimplemented, "method Mirror not implemented")
@@ -567,6 +589,24 @@ func _ClusterService_ReadText_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_ListEntries_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListEntriesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListEntries(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListEntries_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListEntries(ctx, req.(*ListEntriesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_Mirror_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(MirrorRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -642,6 +682,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadText",
 			Handler:    _ClusterService_ReadText_Handler,
+		},
+		{
+			MethodName: "ListEntries",
+			Handler:    _ClusterService_ListEntries_Handler,
 		},
 		{
 			MethodName: "Found",

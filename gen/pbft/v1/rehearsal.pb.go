@@ -27,7 +27,10 @@ const (
 type RehearseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A grant, a revocation, a change, an approval or a withdrawal, encoded as it would be submitted.
-	Operation     []byte `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
+	Operation []byte `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
+	// If the operation proposes a program and would be accepted, also runs that program's function
+	// upgrade on the current state, and undoes its changes. The call may have to wait for its turn.
+	TryUpgrade    bool `protobuf:"varint,2,opt,name=try_upgrade,json=tryUpgrade,proto3" json:"try_upgrade,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -69,6 +72,13 @@ func (x *RehearseRequest) GetOperation() []byte {
 	return nil
 }
 
+func (x *RehearseRequest) GetTryUpgrade() bool {
+	if x != nil {
+		return x.TryUpgrade
+	}
+	return false
+}
+
 // RehearseResponse says what executing the operation would do.
 type RehearseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -78,9 +88,13 @@ type RehearseResponse struct {
 	// would have.
 	Approvals uint32 `protobuf:"varint,2,opt,name=approvals,proto3" json:"approvals,omitempty"`
 	// The number of approvals that such a proposal needs, or 0 if nothing would be left waiting.
-	Needed        uint32 `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Needed uint32 `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`
+	// Whether the replica has run the upgrade. Release 0.11 never does.
+	UpgradeTried bool `protobuf:"varint,4,opt,name=upgrade_tried,json=upgradeTried,proto3" json:"upgrade_tried,omitempty"`
+	// The reason why the upgrade has failed, or empty. The program chooses this text.
+	UpgradeFailure string `protobuf:"bytes,5,opt,name=upgrade_failure,json=upgradeFailure,proto3" json:"upgrade_failure,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RehearseResponse) Reset() {
@@ -132,6 +146,20 @@ func (x *RehearseResponse) GetNeeded() uint32 {
 		return x.Needed
 	}
 	return 0
+}
+
+func (x *RehearseResponse) GetUpgradeTried() bool {
+	if x != nil {
+		return x.UpgradeTried
+	}
+	return false
+}
+
+func (x *RehearseResponse) GetUpgradeFailure() string {
+	if x != nil {
+		return x.UpgradeFailure
+	}
+	return ""
 }
 
 // RehearseHandOverRequest names the view that the primary would give up.
@@ -221,13 +249,17 @@ var File_pbft_v1_rehearsal_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_rehearsal_proto_rawDesc = "" +
 	"\n" +
-	"\x17pbft/v1/rehearsal.proto\x12\apbft.v1\"/\n" +
+	"\x17pbft/v1/rehearsal.proto\x12\apbft.v1\"P\n" +
 	"\x0fRehearseRequest\x12\x1c\n" +
-	"\toperation\x18\x01 \x01(\fR\toperation\"f\n" +
+	"\toperation\x18\x01 \x01(\fR\toperation\x12\x1f\n" +
+	"\vtry_upgrade\x18\x02 \x01(\bR\n" +
+	"tryUpgrade\"\xb4\x01\n" +
 	"\x10RehearseResponse\x12\x1c\n" +
 	"\trejection\x18\x01 \x01(\tR\trejection\x12\x1c\n" +
 	"\tapprovals\x18\x02 \x01(\rR\tapprovals\x12\x16\n" +
-	"\x06needed\x18\x03 \x01(\rR\x06needed\"-\n" +
+	"\x06needed\x18\x03 \x01(\rR\x06needed\x12#\n" +
+	"\rupgrade_tried\x18\x04 \x01(\bR\fupgradeTried\x12'\n" +
+	"\x0fupgrade_failure\x18\x05 \x01(\tR\x0eupgradeFailure\"-\n" +
 	"\x17RehearseHandOverRequest\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\"\x1a\n" +
 	"\x18RehearseHandOverResponse2\xac\x01\n" +

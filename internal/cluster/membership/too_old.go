@@ -82,7 +82,8 @@ func everyReleaseHas(method string) bool {
 func lacksMethod(method string, err error) bool {
 	s := status.Convert(err)
 	unknown := strings.HasPrefix(s.Message(), phrase.GRPCNoService) || strings.HasPrefix(s.Message(), phrase.GRPCNoMethod)
-	isNew := method == pbftv1.ClusterService_Found_FullMethodName
+	isNew := method == pbftv1.ClusterService_Found_FullMethodName ||
+		method == pbftv1.ClusterService_ListEntries_FullMethodName
 	return s.Code() == codes.Unimplemented && unknown && !everyReleaseHas(method) && !isNew
 }
 

@@ -24,6 +24,8 @@ http:
     - selector: pbft.v1.ClusterService.ReadText
       post: /read
       body: "*"
+    - selector: pbft.v1.ClusterService.ListEntries
+      get: /v1/entries
     - selector: pbft.v1.ClusterService.Prove
       post: /v1/prove
       body: "*"
