@@ -13,8 +13,9 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-var errNoIndex = errors.New("the application has no index of its keys, so it cannot be mirrored: a Go application " +
-	"gets one with the method OrderedPrefixes (docs/application.md), etcd has watches instead, and log has no entries")
+var errNoIndex = errors.New("the application has no index of its keys, so it cannot be mirrored or listed: " +
+	"a Go application gets one with the method OrderedPrefixes (docs/application.md), etcd has watches instead, " +
+	"and log has no entries")
 
 // CheckChanges returns why the engine has no feed of changes, or nil.
 func CheckChanges(e *Engine) error {
@@ -33,8 +34,15 @@ func CheckMirror(e *Engine, prefix string) error {
 	if err := CheckChanges(e); err != nil {
 		return err
 	}
+	return CheckIndex(e, prefix)
+}
 
+// CheckIndex returns why the keys with a prefix cannot be listed, or nil.
+func CheckIndex(e *Engine, prefix string) error {
 	indexed := e.changes.prefixes
+	if len(indexed) == 0 {
+		return errNoIndex
+	}
 	if !slices.ContainsFunc(indexed, func(p string) bool { return strings.HasPrefix(prefix, p) }) {
 		return fmt.Errorf("the application indexes only the keys under %q, so %.80q cannot be mirrored: choose one of "+
 			"those prefixes, or add it to the application's OrderedPrefixes", indexed, prefix)
@@ -43,7 +51,7 @@ func CheckMirror(e *Engine, prefix string) error {
 }
 
 // EntriesAt yields the entries with a prefix as they were after batch n, in ascending order from the key start. The
-// prefix must have passed CheckMirror. The bytes are valid only until the engine is next used.
+// prefix must have passed CheckIndex. The bytes are valid only until the engine is next used.
 //
 // It reports false if the engine cannot tell. It keeps what later batches overwrite only for a while after each call,
 // so writers pay nothing while nobody copies, and a reader's first attempt may fail.

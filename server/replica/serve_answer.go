@@ -47,9 +47,11 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 		read.At = question.Batch - 1
 	}
 
-	// Listing entries takes long, so it is background work, whether the page is signed or streamed.
+	// Listing entries takes long, so it is background work, whether the page is signed or streamed. A page with a
+	// limit is an ordinary read, and must not wait for the rests that follow a copy by the same caller.
 	owner := question.Caller
-	if subject == pbftv1.Subject_SUBJECT_STATE || signedanswer.Feeds[subject] != 0 {
+	copies := subject == pbftv1.Subject_SUBJECT_STATE && !signedanswer.HasLimit(subject, question.Op)
+	if copies || signedanswer.Feeds[subject] != 0 {
 		owner = bulkLane(owner)
 	}
 	b.watchForPeer(asker, question)

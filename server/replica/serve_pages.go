@@ -96,11 +96,17 @@ func callerOfPage(e *execution.Engine, q *message.FetchSignature) (string, error
 // statePage returns a page of the state after batch n.
 func (b served) statePage(e *execution.Engine, op []byte, n uint64) ([]byte, error) {
 	q, err := signedanswer.ParseStateQuery(op)
-	if err == nil {
-		err = cannotMirror(execution.CheckMirror(e, q.Prefix))
-	}
 	if err != nil {
 		return nil, err
+	}
+
+	// A copy is useless without the changes that follow it, but a get or a page needs none.
+	check := execution.CheckMirror
+	if q.Limit > 0 {
+		check = execution.CheckIndex
+	}
+	if err := check(e, q.Prefix); err != nil {
+		return nil, cannotMirror(err)
 	}
 
 	if b.seals.Locate(e, q.After) != feed.Within {
@@ -111,7 +117,7 @@ func (b served) statePage(e *execution.Engine, op []byte, n uint64) ([]byte, err
 		return nil, errNotCurrent
 	}
 
-	result, err := signedanswer.EncodeState(b.seals.CursorAfter(e, n), entries)
+	result, err := signedanswer.EncodeState(&q, b.seals.CursorAfter(e, n), entries)
 	return result, cannotMirror(err)
 }
 

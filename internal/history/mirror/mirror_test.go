@@ -22,7 +22,7 @@ func (hasty) Ask(_ context.Context, subject pbftv1.Subject, _ []byte) (*pbftv1.A
 	if subject == pbftv1.Subject_SUBJECT_POSITION {
 		return &pbftv1.Answer{Result: signedanswer.EncodeNow(afterFirst)}, nil
 	}
-	result, err := signedanswer.EncodeState(afterFirst, func(func(key, value []byte) bool) {})
+	result, err := signedanswer.EncodeState(&signedanswer.StateQuery{}, afterFirst, func(func(key, value []byte) bool) {})
 	return &pbftv1.Answer{Result: result}, err
 }
 

@@ -40,7 +40,7 @@ func changeIn(batch uint64, era feed.Era, topic string) feed.Page {
 func (s *script) Ask(_ context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error) {
 	switch {
 	case subject == pbftv1.Subject_SUBJECT_STATE:
-		result, err := signedanswer.EncodeState(s.state, func(func(key, value []byte) bool) {})
+		result, err := signedanswer.EncodeState(&signedanswer.StateQuery{}, s.state, func(func(key, value []byte) bool) {})
 		return &pbftv1.Answer{Result: result}, err
 	case subject == pbftv1.Subject_SUBJECT_CHANGES:
 		return nil, errors.New("no page is signed")

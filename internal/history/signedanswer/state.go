@@ -8,12 +8,15 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
 )
 
 const (
 	// MaxPrefix is the length of the longest prefix that can be mirrored, in bytes.
 	MaxPrefix = 1024
+	// MaxLimit is the highest limit of a page of the state.
+	MaxLimit = 1000
 	// maxStart limits the key at which a page of the state begins, so that the question for it is not too large.
 	maxStart = 2048
 	// maxStatePage limits a page that cannot end where it should, because its keys are too much alike.
@@ -28,16 +31,35 @@ func CheckPrefix(prefix string) error {
 	return nil
 }
 
+// A Shape says what a page of the state with a limit holds.
+type Shape uint8
+
+// These are the shapes.
+const (
+	WithValues Shape = iota
+	KeysOnly         // KeysOnly makes every value empty.
+	OnlyStart        // OnlyStart selects the entry whose key is the query's Start, and no other.
+)
+
 // A StateQuery is the op of a question about a page of the state.
 type StateQuery struct {
 	After  feed.Cursor // After must be in the history, and the page must not be older.
 	Prefix string
 	Start  []byte // Start is the lowest key of the page. It begins with Prefix.
+
+	// Limit is the number of entries after which the page ends, or 0 if it has none, and then no Shape either. The
+	// previous release refuses a query with a limit.
+	Limit int
+	Shape Shape
 }
 
 // Op returns the query's encoding.
 func (q *StateQuery) Op() []byte {
-	return crypto.AppendBytes(crypto.AppendString(crypto.AppendString(nil, q.After.String()), q.Prefix), q.Start)
+	op := crypto.AppendBytes(crypto.AppendString(crypto.AppendString(nil, q.After.String()), q.Prefix), q.Start)
+	if q.Limit == 0 {
+		return op
+	}
+	return append(crypto.AppendU32(op, uint32(q.Limit)), byte(q.Shape))
 }
 
 // ParseStateQuery is the inverse of StateQuery.Op.
@@ -46,6 +68,14 @@ func ParseStateQuery(op []byte) (q StateQuery, err error) {
 	after := in.Bytes()
 	q.Prefix = string(in.Bytes())
 	q.Start = in.Bytes()
+	if in.Err() == nil && in.Len() > 0 {
+		limit := in.U32()
+		q.Shape = Shape(in.U8())
+		if limit < 1 || limit > MaxLimit || q.Shape > OnlyStart {
+			return q, fmt.Errorf("may end only with a limit from 1 to %d, and a shape from 0 to %d", MaxLimit, OnlyStart)
+		}
+		q.Limit = int(limit)
+	}
 	if in.Done() != nil || !bytes.HasPrefix(q.Start, []byte(q.Prefix)) {
 		return q, errors.New("must be three byte strings: a position, a prefix, and a key that begins with that prefix")
 	}
@@ -56,16 +86,33 @@ func ParseStateQuery(op []byte) (q StateQuery, err error) {
 	return q, CheckPrefix(q.Prefix)
 }
 
+// HasLimit reports whether a question asks for a page of the state with a limit, as a get or a list does.
+func HasLimit(subject pbftv1.Subject, op []byte) bool {
+	if subject != pbftv1.Subject_SUBJECT_STATE {
+		return false
+	}
+	q, err := ParseStateQuery(op)
+	return err == nil && q.Limit > 0
+}
+
 // EncodeNoState returns the result for a query whose cursor is not known to be in the history.
 func EncodeNoState() []byte { return []byte{pageOtherHistory} }
 
 // EncodeState returns the result for the first of the entries, which must ascend, and be those of the state just before
-// the cursor. Where the page ends depends only on the entries, so all signers agree on it.
-func EncodeState(at feed.Cursor, entries iter.Seq2[[]byte, []byte]) ([]byte, error) {
+// the cursor. Where the page ends depends only on the query and the entries, so all signers agree on it.
+func EncodeState(q *StateQuery, at feed.Cursor, entries iter.Seq2[[]byte, []byte]) ([]byte, error) {
 	var list, last, next []byte
 	var count uint32
 	for key, value := range entries {
-		if len(list) >= feed.PageBytes {
+		if q.Shape == OnlyStart && !bytes.Equal(key, q.Start) {
+			break
+		}
+		if q.Shape == KeysOnly {
+			value = nil
+		}
+
+		atLimit := q.Limit > 0 && int(count) >= q.Limit
+		if atLimit || len(list) >= feed.PageBytes {
 			if next = separator(last, key); next != nil {
 				break
 			}

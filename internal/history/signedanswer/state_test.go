@@ -16,7 +16,9 @@ var sampleCursor = feed.Cursor{
 func TestTheBytesOfAPageOfTheStateAreFrozen(t *testing.T) {
 	want := strings.ReplaceAll("00 000000000000000c 0a1b2c3d00000001 0000000000000007 00 00000000 "+
 		"00000001 000000016b 0000000176", " ", "")
-	page, err := EncodeState(sampleCursor, func(yield func(key, value []byte) bool) { yield([]byte("k"), []byte("v")) })
+	page, err := EncodeState(&StateQuery{}, sampleCursor, func(yield func(key, value []byte) bool) {
+		yield([]byte("k"), []byte("v"))
+	})
 	if got := hex.EncodeToString(page); err != nil || got != want {
 		t.Errorf("got %s, want %s: %v", got, want, err)
 	}
@@ -24,7 +26,7 @@ func TestTheBytesOfAPageOfTheStateAreFrozen(t *testing.T) {
 
 func TestLongKeysDoNotMakeTheNextQuestionTooLarge(t *testing.T) {
 	// The first ten keys differ only at their ends, so the page cannot end between them.
-	page, err := EncodeState(sampleCursor, func(yield func(key, value []byte) bool) {
+	page, err := EncodeState(&StateQuery{}, sampleCursor, func(yield func(key, value []byte) bool) {
 		for i := 0; yield(fmt.Appendf(nil, "%d%5000d", i/10, i%10), make([]byte, feed.PageBytes/4)); i++ {
 		}
 	})
@@ -57,4 +59,19 @@ func FuzzPages(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestAQueryForTheStateEndsWithAValidLimitOrWithNone(t *testing.T) {
+	plain := (&StateQuery{After: sampleCursor, Prefix: "a", Start: []byte("a")}).Op()
+	for suffix, valid := range map[string]bool{ //maporder: each by itself
+		"": true, "\x00\x00\x00\x01\x02": true, "\x00\x00\x03\xe8\x00": true,
+		"\x00\x00\x00\x00\x00": false, "\x00\x00\x03\xe9\x00": false, "\x00\x00\x00\x01\x03": false,
+		"\x00\x00\x00\x01": false, "\x00\x00\x00\x01\x00\x00": false, "\x01": false,
+	} {
+		op := string(plain) + suffix
+		q, err := ParseStateQuery([]byte(op))
+		if (err == nil) != valid || (valid && string(q.Op()) != op) {
+			t.Errorf("the suffix %q gave %+v and the error %v, want it to be valid: %t", suffix, q, err, valid)
+		}
+	}
 }
