@@ -45,6 +45,14 @@ func (p privateClient) Feeds() *feed.Hub { return p.c.feeds }
 
 func (p privateClient) MirrorSource() mirror.Source { return feedSource(p) }
 
+func (p privateClient) AddChain(ctx context.Context, proof *pbftv1.ProveResponse) error {
+	view, err := p.c.confirmedView(ctx)
+	if err != nil {
+		return err
+	}
+	return p.c.addChain(ctx, view, proof, 0)
+}
+
 func (p privateClient) Relay(
 	ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
 ) (*pbftv1.ProveResponse, error) {

@@ -12,6 +12,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 )
 
 // A cluster's application never changes. A client with a key learns its name when it confirms the members, and any
@@ -26,8 +27,8 @@ func (c *Client) knownApplication() (name string, known bool) {
 	return "", false
 }
 
-// application returns the name of the cluster's application, or "" behind a proxy, which does not show it. It keeps
-// asking until ctx ends.
+// application returns the name of the cluster's application, or "" behind a proxy, which names only a program.
+// It keeps asking until ctx ends.
 func (c *Client) application(ctx context.Context) (string, error) {
 	if name, known := c.knownApplication(); known {
 		return name, nil
@@ -54,11 +55,11 @@ func (c *Client) application(ctx context.Context) (string, error) {
 	}
 }
 
-// statusIfServed is the query for a replica's status. It returns an empty one for a proxy.
+// statusIfServed is the query for a replica's status. For a proxy, it returns at most the application.
 func statusIfServed(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStatusResponse, error) {
 	answer, err := clusterview.GetStatus(ctx, g)
 	if status.Code(err) == codes.Unimplemented {
-		return &pbftv1.GetStatusResponse{}, nil
+		return &pbftv1.GetStatusResponse{StateMachine: privateapi.ApplicationIn(err)}, nil
 	}
 	return answer, err
 }

@@ -92,19 +92,23 @@ func ownClient(c Client) privateapi.Client {
 	return nil
 }
 
-// application returns the name of the cluster's application, or "" if the client cannot tell. It fails for one that is
-// no store, which could take an operation for one of its own, and even answer OK.
+// application returns the name of the cluster's application, or "" if the client cannot tell.
 func (s *Store) application(ctx context.Context) (string, error) {
 	client := ownClient(s.client)
 	if client == nil {
 		return "", nil
 	}
+	return client.Application(ctx)
+}
 
-	app, err := client.Application(ctx)
+// checkStore fails for an application that is no store, which could take an operation for one of its own, and even
+// answer OK.
+func (s *Store) checkStore(ctx context.Context) error {
+	app, err := s.application(ctx)
 	if err == nil && !kvop.MayBeStore(app) {
-		return "", invalid("%s; this cluster runs %q, so nothing was sent", needsKV, app)
+		return invalid("%s; this cluster runs %q, so nothing was sent", needsKV, app)
 	}
-	return app, err
+	return err
 }
 
 // unchecked undoes the client's check of a result, because the store's calls report a refusal in their own ways.
@@ -120,7 +124,7 @@ func unchecked(r pbftclient.Result, err error) (pbftclient.Result, error) {
 }
 
 func (s *Store) read(ctx context.Context, op []byte) (pbftclient.Result, error) {
-	if _, err := s.application(ctx); err != nil {
+	if err := s.checkStore(ctx); err != nil {
 		return pbftclient.Result{}, err
 	}
 
@@ -133,7 +137,7 @@ func (s *Store) read(ctx context.Context, op []byte) (pbftclient.Result, error) 
 
 // write returns an error unless enough of the result is left to tell a success from a refusal.
 func (s *Store) write(ctx context.Context, op []byte) (r pbftclient.Result, err error) {
-	if _, err := s.application(ctx); err != nil {
+	if err := s.checkStore(ctx); err != nil {
 		return r, err
 	}
 

@@ -10,6 +10,7 @@ package pbftkv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,9 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/client/listing"
+	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A Client sends the operations of a Store. Both *pbftclient.Client and *pbftclient.Session implement it.
@@ -38,10 +41,13 @@ type Store struct {
 }
 
 // New returns the store of a cluster that runs the application kv, or a custom one that embeds it. If the cluster runs
-// log, etcd or program, the store's calls send nothing, and their errors match [pbftclient.ErrInvalid].
+// log or etcd, the store's calls send nothing, and their errors match [pbftclient.ErrInvalid].
 //
-// That check, and a list of several pages, need a client that is connected to the replicas themselves. If c wraps one,
-// it must embed it.
+// If it runs a program, [Store.Get], [Store.Page], [Store.Keys] and [Store.Entries] read that program's entries, for
+// which the client's key needs [pbftclient.RightBackup]. The other calls fail in the same way as for log.
+//
+// To recognise log and etcd, and for a list of several pages of kv, the client must be connected to the replicas
+// themselves. If c wraps a client, it must embed it.
 func New(c Client) *Store { return &Store{client: c} }
 
 // Once returns a Store for one write, which has the given idempotency key:
@@ -60,6 +66,13 @@ func needsJSON(key string) bool { return strings.Contains(key, " ") }
 
 // Get returns the value of a key, and reports whether the key exists.
 func (s *Store) Get(ctx context.Context, key string) (value []byte, found bool, err error) {
+	switch src, err := s.programEntries(ctx); {
+	case err != nil:
+		return nil, false, err
+	case src != nil:
+		return getOfProgram(ctx, src, key)
+	}
+
 	if needsJSON(key) {
 		r, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Get, Key: []byte(key)})
 		return r.Value, r.Status == kvop.OK, err
@@ -145,12 +158,19 @@ type PageOptions struct {
 }
 
 // Page returns the first entries whose keys begin with a prefix, in ascending order, and reports whether more follow.
-// It is a single read, so a page may end early if it nears 1 MiB. Pass its last key as After to get the next page,
-// which may show a later state.
+// It is a single read, so a large page may end early. Pass its last key as After to get the next page, which may show a
+// later state.
 func (s *Store) Page(ctx context.Context, prefix string, o PageOptions) (page []Entry, more bool, err error) {
-	switch {
-	case o.Limit < 0 || o.Limit > kvop.MaxListed:
+	if o.Limit < 0 || o.Limit > kvop.MaxListed {
 		return nil, false, invalid("the limit of a page must be between 1 and %d, got %d", kvop.MaxListed, o.Limit)
+	}
+
+	switch src, err := s.programEntries(ctx); {
+	case err != nil:
+		return nil, false, err
+	case src != nil:
+		wanted := mirror.Range{Prefix: prefix, After: o.After, Limit: cmp.Or(o.Limit, kvop.MaxListed), Values: o.Values}
+		return pageOfProgram(ctx, src, wanted)
 	case o.Limit == 0 && !o.Values:
 		return s.pageOfKeys(ctx, prefix, o.After)
 	}
@@ -181,11 +201,11 @@ func (s *Store) readList(ctx context.Context, prefix string, values bool) ([]Ent
 		return nil, err
 	}
 
-	list := listing.List[Entry]{Prefix: prefix, Values: values, Mirrored: app == "kv"}
+	list := listing.List[Entry]{Prefix: prefix, Values: values, Mirrored: app == "kv" || app == rules.ProgramApp}
 	list.Page = func(ctx context.Context, after string, _ int) ([]Entry, bool, error) {
 		return s.Page(ctx, prefix, PageOptions{After: after, Values: values})
 	}
-	if app != "" { // A proxy shows neither the application nor a position that this client could verify.
+	if app != "" { // A proxy names the application only if it is a program.
 		list.Source = ownClient(s.client).MirrorSource()
 	}
 

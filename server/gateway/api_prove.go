@@ -181,6 +181,7 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 	poll := s.signing.pollFor(ctx, &question, in.GetOwn())
 	defer poll.finish()
 
+	limited := signedanswer.HasLimit(in.GetSubject(), in.GetOp())
 	var race readRace
 	var failure error
 	for attempt := 1; ; attempt++ {
@@ -213,6 +214,11 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 		case attempt == proofAttempts && race.lost > 0 && !asksForNow(&question):
 			return nil, errKeepsRacing
 		case attempt == proofAttempts:
+			return nil, err
+		case limited && attempt == 1:
+			// The signers keep the recent past only once they have been asked for it, and a caller is waiting.
+		case limited && !raced && s.mayHaveOlderPeers():
+			// They may know no limit. The caller finds that out by asking them, so it must not be kept here.
 			return nil, err
 		case !raced:
 			// A race with a write is retried at once, but replicas that are behind or changing epochs need some time.

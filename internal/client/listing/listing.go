@@ -1,4 +1,4 @@
-// Package listing lists the entries that the key-value store had at one moment, however many pages they need.
+// Package listing lists the entries that the store or a program had at one moment, however many pages they need.
 //
 // The store keeps no earlier sets of keys, so pages that are read in turn may show different states. Together they can
 // lack a key that has moved in between, or have it twice. They are therefore accepted only if the cluster's position is
@@ -48,7 +48,7 @@ type List[E ~entry] struct {
 	// Source is used only if the list has several pages. If it is nil, such a list fails.
 	Source mirror.Source
 
-	// Mirrored is set if the application is kv itself. Another one may list other keys than those that it stores.
+	// Mirrored is set for kv itself, and for a program. Another application may list other keys than it stores.
 	Mirrored bool
 }
 
@@ -131,7 +131,8 @@ func (l List[E]) readCopy(ctx context.Context) ([]E, error) {
 				resets++
 			case item.Kind == mirror.Delete:
 				delete(copied, string(item.Key))
-			case item.Kind != mirror.Put || string(item.Key) <= l.After:
+			case item.Kind != mirror.Put:
+			case l.After != "" && string(item.Key) <= l.After:
 			case l.Values:
 				copied[string(item.Key)] = append([]byte{}, item.Value...)
 			default:

@@ -58,7 +58,8 @@ type Client interface {
 	// Locking returns that of the default session.
 	Locking() Locking
 
-	// Application returns the name of the cluster's application, or "" behind a proxy. It asks at most once.
+	// Application returns the name of the cluster's application, or "" behind a proxy that does not say. It asks at most
+	// once.
 	Application(ctx context.Context) (string, error)
 
 	// KnownApplication is like Application, but asks nobody, and returns "" if the client has yet to learn the name.
@@ -101,6 +102,9 @@ type Client interface {
 	Feeds() *feed.Hub
 	// MirrorSource returns the answers and pages that a mirror needs, confirmed by the replicas.
 	MirrorSource() mirror.Source
+
+	// AddChain gives a proof the chain that leads to its epoch from the founding file.
+	AddChain(ctx context.Context, proof *pbftv1.ProveResponse) error
 
 	// Relay returns a verified proof for q, which is asked under the client's name unless it has a token. If submit is
 	// not nil, it is sent instead of q, which must ask for its receipt. Relay modifies both, and its error is a gRPC

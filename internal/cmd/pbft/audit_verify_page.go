@@ -7,13 +7,14 @@ import (
 	"fmt"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/wire"
 )
 
-// pageJSON is the part of verify's output that shows a page. Its lines are those that dump and mirror print.
+// pageJSON is the part of verify's output that shows a page. Its lines are those that dump, mirror and list print.
 type pageJSON struct {
 	Covers string            `json:"covers"`
 	Lines  []json.RawMessage `json:"lines"`
@@ -73,10 +74,20 @@ func statePageIn(a *pbftv1.Answer) (covers string, lines []byte, err error) {
 	if page.Next != nil {
 		covers += fmt.Sprintf(" up to, but not including, %+q", page.Next)
 	}
-	for key, value := range page.Entries {
-		lines = mirror.AppendLines(lines, []mirror.Item{{Kind: mirror.Put, Key: key, Value: value}})
+	if q.Shape == signedanswer.OnlyStart {
+		covers = fmt.Sprintf("the key %+q after batch %d", q.Start, page.At.Seen())
 	}
-	return covers, lines, nil
+
+	// A page of keys has empty values, which must not pass for the real ones.
+	all := new(bytes.Buffer)
+	for key, value := range page.Entries {
+		if q.Shape != signedanswer.KeysOnly {
+			all.Write(mirror.AppendLines(nil, []mirror.Item{{Kind: mirror.Put, Key: key, Value: value}}))
+		} else if err := cli.WriteJSON(all, listedKeyJSON{Text: cli.Text(key), Base64: key}); err != nil {
+			return "", nil, err
+		}
+	}
+	return covers, all.Bytes(), nil
 }
 
 func (p *pageJSON) describe(b *bytes.Buffer) {

@@ -16,11 +16,13 @@ func (p *program) getCommand() *cobra.Command {
 	o := submitOptions{read: true}
 	cmd := &cobra.Command{
 		Use:   "get KEY",
-		Short: "Print the value of a key in a key-value store",
+		Short: "Print the value of a key",
 		Long: `get prints the value of KEY byte for byte, followed by a newline only on a terminal.
 It distinguishes a key that does not exist from one whose value is NOT_FOUND, unlike
 "submit 'get KEY'", whose result is NOT_FOUND in both cases.
-The cluster must run the application kv or etcd.
+
+The cluster must run the application kv, etcd or program. A program's entries are read
+without calling it, and only by a key with the right backup, which read includes.
 
 Exit codes: 0 the key exists; 9 it does not; 8 the application answered with an
 error. "` + p.names.Self + ` help all" lists the others.`,
@@ -48,7 +50,7 @@ type valueJSON struct {
 }
 
 func (p *program) get(ctx context.Context, c *cluster, o *submitOptions, key string) error {
-	s, err := p.openStore(ctx, c, o, "get")
+	s, err := p.openEntries(ctx, c, o, "get")
 	if err != nil {
 		return err
 	}

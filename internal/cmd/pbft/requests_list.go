@@ -37,9 +37,12 @@ itself begins with a quote. --json gives the exact bytes.
 With --values, each key is followed by a tab and its value, which is quoted in the same
 way. To page through the keys, use --limit, and pass the last key to --after.
 
-The cluster must run the application kv or etcd. The list shows the store as it was at
-one moment. If a list of kv has more than 1,000 keys and the cluster is busy, it is
-taken from a copy like that of the mirror command, which fetches the values too.`,
+The cluster must run the application kv, etcd or program. A program's entries are read
+without calling it, and only by a key with the right backup, which read includes.
+
+The list shows the entries as they were at one moment. If a list of kv or a program has
+more than 1,000 keys and the cluster is busy, it is taken from a copy like that of the
+mirror command, which fetches the values too.`,
 		Example: p.names.Example("list", "list weather/", "list --limit 1 --values"),
 		Args:    cli.Args(0, 1, "a prefix"),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
@@ -49,7 +52,7 @@ taken from a copy like that of the mirror command, which fetches the values too.
 			return o.check(cmd, args)
 		},
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			s, err := p.openStore(ctx, c, &o, "list")
+			s, err := p.openEntries(ctx, c, &o, "list")
 			if err != nil {
 				return err
 			}

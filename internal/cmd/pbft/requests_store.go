@@ -13,14 +13,19 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// A store translates get, put, delete and list into the operations of one application.
-type store interface {
+// An entryReader serves get and list for one application.
+type entryReader interface {
 	get(ctx context.Context, key string) (value []byte, found bool, err error)
-	put(ctx context.Context, key string, value []byte, ttl time.Duration) error
-	delete(ctx context.Context, key string, isPrefix bool) (deleted int64, err error)
 
 	// list passes the entries of a selection to each, in ascending order. They are the entries of one moment.
 	list(ctx context.Context, q selection, each func([]pbftkv.Entry) error) error
+}
+
+// A store translates get, put, delete and list into the operations of one application.
+type store interface {
+	entryReader
+	put(ctx context.Context, key string, value []byte, ttl time.Duration) error
+	delete(ctx context.Context, key string, isPrefix bool) (deleted int64, err error)
 }
 
 // A storeAccess sends the operations of a store as the command's flags say.
@@ -40,8 +45,8 @@ func (p *program) openStore(ctx context.Context, c *cluster, o *submitOptions, c
 	}
 
 	if c.runsPrograms() {
-		return nil, cli.BadConfig(fmt.Errorf(`%s needs the application kv, but the cluster runs a program: send the `+
-			`program's own operations with "%s", adding --read for those that change nothing`, command, p.line("submit")))
+		return nil, cli.BadConfig(fmt.Errorf(`%s needs the application kv, but the cluster runs a program, which alone `+
+			`changes its entries: send the program's own operations with "%s"`, command, p.line("submit")))
 	}
 
 	access := storeAccess{p: p, c: c, o: o}

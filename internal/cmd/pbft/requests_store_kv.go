@@ -150,14 +150,22 @@ func (s kvStore) list(ctx context.Context, q selection, each func([]pbftkv.Entry
 	if s.o.opened, err = s.c.session(""); err != nil {
 		return err
 	}
+	return s.listPages(ctx, q, each, func(ctx context.Context, o pbftkv.PageOptions) ([]pbftkv.Entry, bool, error) {
+		return pbftkv.New(s).Page(ctx, q.prefix, o)
+	})
+}
 
+// listPages implements entryReader.list for entries that can be mirrored. The session must have been opened.
+func (a storeAccess) listPages(
+	ctx context.Context, q selection, each func([]pbftkv.Entry) error,
+	readPage func(context.Context, pbftkv.PageOptions) ([]pbftkv.Entry, bool, error),
+) error {
 	list := listing.List[pbftkv.Entry]{
 		Prefix: q.prefix, After: q.after, Limit: q.limit, Values: q.values, Mirrored: true,
-		Source: impatientSource{Source: private.Of(s.o.opened).Client().MirrorSource(), patience: s.o.timeout},
+		Source: impatientSource{Source: private.Of(a.o.opened).Client().MirrorSource(), patience: a.o.timeout},
 	}
 	list.Page = func(ctx context.Context, after string, limit int) ([]pbftkv.Entry, bool, error) {
-		o := pbftkv.PageOptions{After: after, Limit: min(limit, kvop.MaxListed), Values: q.values}
-		return pbftkv.New(s).Page(ctx, q.prefix, o)
+		return readPage(ctx, pbftkv.PageOptions{After: after, Limit: min(limit, kvop.MaxListed), Values: q.values})
 	}
 
 	all, err := list.Read(ctx)

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -13,7 +14,9 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -190,7 +193,11 @@ func (d *proxy) Unserved(what string) error {
 }
 
 func (d *proxy) Status(context.Context) (*pbftv1.GetStatusResponse, error) {
-	return nil, d.Unserved("the status")
+	refusal := d.Unserved("the status")
+	if cmp.Or(d.Application(), d.o.Config.StateMachine) == rules.ProgramApp {
+		return nil, privateapi.WithApplication(refusal, rules.ProgramApp)
+	}
+	return nil, refusal
 }
 
 func (d *proxy) Dump(context.Context, uint64, int) (*pbftv1.DumpResponse, error) {

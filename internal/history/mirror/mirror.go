@@ -55,10 +55,15 @@ func (it *Item) Bytes() int {
 	return overhead + len(it.Key) + len(it.Value)
 }
 
-// A Source gives a mirror answers and pages that it can believe.
-type Source interface {
+// An Asker gives answers that its caller can believe.
+type Asker interface {
 	// Ask returns the answer to a question of SUBJECT_POSITION, SUBJECT_STATE or SUBJECT_CHANGES.
 	Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error)
+}
+
+// A Source gives a mirror answers and pages that it can believe.
+type Source interface {
+	Asker
 	// Changes yields the pages of a selection of feed.Changes, as feed.Hub.Select does.
 	Changes(ctx context.Context, s feed.Selection, from feed.Cursor) iter.Seq2[feed.Page, error]
 }
@@ -78,7 +83,7 @@ func MayPass(err error) bool {
 func Pauses() wait.Backoff { return wait.Backoff{First: 100 * time.Millisecond, Max: 5 * time.Second} }
 
 // Now returns the cursor that follows every write that has been answered so far, and the cluster's id.
-func Now(ctx context.Context, src Source) (now feed.Cursor, cluster []byte, err error) {
+func Now(ctx context.Context, src Asker) (now feed.Cursor, cluster []byte, err error) {
 	answer, err := src.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, nil)
 	if err != nil {
 		return now, nil, err

@@ -52,4 +52,5 @@
 //	version8.go  a retention of idempotency keys for each name (since version 8)
 //	version9.go  limits that keep neighbours apart, and counters that expire (since version 9)
 //	version10.go organisations that own their clients and spaces, floors, and the authors of changes (since version 10)
+//	version10_entries.go limits for pages of the state, which every replica then accepts
 package rules
