@@ -75,6 +75,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 		"/v1/submit_group":     {method: http.MethodPost, rpc: pbftv1.ClusterService_SubmitGroup_FullMethodName},
 		"/v1/read":             {method: http.MethodPost, rpc: pbftv1.ReadService_Read_FullMethodName},
 		"/v1/prove":            {method: http.MethodPost, rpc: pbftv1.ClusterService_Prove_FullMethodName},
+		"/v1/entries":          get(entriesParams),
 		"/v1/follow/log":       s.following.route(feed.Log),
 		"/v1/follow/events":    s.following.route(feed.Events),
 		"/v1/follow/changes":   s.following.route(feed.Changes),

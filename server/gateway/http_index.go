@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // exampleKey is the idempotency key of the example for a write. It differs from those in the manual, whose operations
@@ -130,6 +131,9 @@ func (s *Server) newIndexPage(own ...indexEntry) indexPage {
 	addWrite("/v1/submit", "execute op, which is in base64")
 	if hasReads {
 		add("POST", "/v1/read", "answer a read-only op, which is in base64")
+	}
+	if app := s.role.application(); app == "kv" || app == rules.ProgramApp {
+		add("GET", "/v1/entries", "read the entry with a key, or a page of those with a prefix")
 	}
 	add("GET", "/v1/clients/{client}", "find a client's next request number")
 	add("GET", "/v1/follow/log", "stream the executed operations")

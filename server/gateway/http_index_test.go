@@ -98,7 +98,7 @@ func TestEveryParameterOfOpenAPIIsAccepted(t *testing.T) {
 			switch {
 			case param.Type == "boolean":
 				value = "true"
-			case param.Format == "byte":
+			case param.Format == "byte", strings.HasSuffix(param.Name, "_base64"):
 				value = "eA=="
 			case param.Name == "sha256":
 				value = strings.Repeat("0", 64)
