@@ -84,7 +84,7 @@ func (adm *admin) planProgram(ctx context.Context, source string, language *uint
 		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 
-	plan := func(ctx context.Context, _ *clusterview.View, m *members) (*Plan, error) {
+	plan := func(ctx context.Context, view *clusterview.View, m *members) (*Plan, error) {
 		history, err := adm.programsUpTo(ctx, math.MaxUint64)
 		if err != nil {
 			return nil, err
@@ -103,7 +103,9 @@ func (adm *admin) planProgram(ctx context.Context, source string, language *uint
 
 		deployment := deploymentOf(op)
 		changes := append(deployment.describe(), deployment.warnings()...)
-		return &Plan{Changes: changes, Program: deployment, Replica: -1, op: op.AppendOp(nil)}, nil
+		p := &Plan{Changes: changes, Program: deployment, Replica: -1, op: op.AppendOp(nil)}
+		p.tryUpgrade(ctx, view)
+		return p, nil
 	}
 	return patiently(ctx, func() (*Plan, error) { return withPrograms(ctx, adm.cluster, plan) })
 }

@@ -11,8 +11,11 @@ import "context"
 // A source that has been active before keeps the version of the language in which it last ran. Any other gets the
 // cluster's app_version.
 //
-// If the source does not compile, or its indentation is ambiguous, [Plan.Changes] has a warning, and the other
-// administrators' clients refuse to approve it. A source that does not compile never becomes active.
+// The replicas try the program's function upgrade on their current state, and undo its changes. If it fails, or the
+// source does not compile, [Client.Apply] and [Client.DryRun] refuse the plan with a [*RejectedError], unless you call
+// [Plan.Force]. If too few replicas are new enough for such a trial, [Plan.Changes] has a warning.
+//
+// It also has one if the indentation is ambiguous, and the other administrators' clients then refuse to approve.
 func (c *Client) PlanProgram(ctx context.Context, source string) (*Plan, error) {
 	return c.admin.planProgram(ctx, source, nil)
 }

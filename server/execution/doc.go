@@ -42,6 +42,7 @@
 //	admin_rights.go         grants and revocations, and those by holders of the admin right
 //	admin_spaces.go         the writers and quotas of key prefixes
 //	admin_programs.go       the approval and activation of programs
+//	admin_trial.go          trying the upgrade of a program before it is proposed
 //	admin_change.go         changes to the members and settings
 //	admin_organisations.go  the organisations that clients belong to
 //	admin_proposals.go      changes that need several approvals

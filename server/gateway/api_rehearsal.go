@@ -9,6 +9,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -17,6 +18,7 @@ type rehearsalService struct {
 	pbftv1.UnimplementedRehearsalServiceServer
 	s        *Server
 	handover *handoverService
+	trials   *cputime.Scheduler
 }
 
 // Rehearse reports what an administrative operation would do if the caller submitted it now.
@@ -61,7 +63,14 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 		// The reason may quote the caller's settings, and protobuf strings must be UTF-8.
 		return &pbftv1.RehearseResponse{Rejection: strings.ToValidUTF8(rehearsal.Rejection.Error(), "\uFFFD")}, nil
 	}
-	return &pbftv1.RehearseResponse{Approvals: uint32(rehearsal.Approvals), Needed: uint32(rehearsal.Needed)}, nil
+
+	out := &pbftv1.RehearseResponse{Approvals: uint32(rehearsal.Approvals), Needed: uint32(rehearsal.Needed)}
+	if in.GetTryUpgrade() && op.Program != nil {
+		if err := r.tryUpgrade(ctx, op.Program, out); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
 }
 
 // RehearseHandOver performs the same checks as HandOver, but does not hand over or use up the caller's allowance.

@@ -242,7 +242,7 @@ func (s *Server) newGRPC() error {
 	pbftv1.RegisterFollowServiceServer(s.grpc, s.following)
 	handover := &handoverService{s: s}
 	pbftv1.RegisterHandoverServiceServer(s.grpc, handover)
-	pbftv1.RegisterRehearsalServiceServer(s.grpc, rehearsalService{s: s, handover: handover})
+	pbftv1.RegisterRehearsalServiceServer(s.grpc, rehearsalService{s: s, handover: handover, trials: newTrialTurns()})
 	return s.registerGeneric()
 }
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -13,4 +15,19 @@ func (b served) Rehearse(ctx context.Context, op *request.ConfigOp, signer reque
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) execution.Rehearsal {
 		return e.Rehearse(op, signer, time.Now().UnixMicro())
 	})
+}
+
+var _ backend.UpgradeTrier = served{}
+
+// TryUpgrade implements backend.UpgradeTrier.
+func (b served) TryUpgrade(ctx context.Context, p *request.Program) (failure string, tried bool, err error) {
+	app, ok := b.runner.(deployment.Trier)
+	if !ok {
+		return "", false, nil
+	}
+
+	failure, err = inspectExecutor(inBulk(ctx), b.exec, func(e *execution.Engine) string {
+		return execution.TryUpgrade(e, app, p, time.Now().UnixMicro())
+	})
+	return failure, true, err
 }

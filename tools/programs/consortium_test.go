@@ -150,9 +150,9 @@ func (c *consortium) source(parts ...string) string {
 	return source
 }
 
-func (c *consortium) propose(code int, source string) output {
+func (c *consortium) propose(code int, source string, flags ...string) output {
 	c.write("next.star", source)
-	return c.decide(code, "program", "propose", "next.star")
+	return c.decide(code, append([]string{"program", "propose", "next.star"}, flags...)...)
 }
 
 func (c *consortium) deploy(source string) {

@@ -97,7 +97,13 @@ func (c *consortium) failToMigrate() {
 		{statement: `fail("not text", hex.decode("ff") * 1000000)`, reason: "not text ?"},
 	} {
 		source := c.source("hostile") + "def upgrade():\n    spoil()\n    " + migration.statement + "\n"
-		if got := c.propose(exitRefused, source).stderr; !strings.Contains(got, migration.reason) {
+		c.write("next.star", source)
+		tried := c.run(exitRefused, "pbft", "program", "propose", "next.star").stderr
+		if !strings.Contains(tried, migration.reason) {
+			c.t.Fatalf("the trial of %s ended with %q, want %q", migration.statement, tried, migration.reason)
+		}
+
+		if got := c.propose(exitRefused, source, "--force").stderr; !strings.Contains(got, migration.reason) {
 			c.t.Fatalf("the migration %s ended with %q, want %q", migration.statement, got, migration.reason)
 		}
 		c.checkSource(c.count())

@@ -37,16 +37,19 @@ func (p *program) programProposeCommand() *cobra.Command {
 		Long: `propose compiles FILE, and proposes it in place of the active program. If FILE is -,
 it reads standard input. It needs an administrator's key.
 
-Once admin_quorum administrators have approved, the replicas run the new program's
-function upgrade, if it has one. If that fails, the old program and its data stay.
-The command that gives the last approval waits for this outcome, and prints it.
---dry-run shows the difference from the active program, but does not run upgrade.
+If the program has a function upgrade, the replicas first try that on their current
+state, and undo its changes. If it fails, nothing is proposed. --dry-run does the same,
+and shows the difference from the active program.
+
+Once admin_quorum administrators have approved, the replicas run upgrade again, and keep
+its changes. If it fails then, the old program and its data stay. The command that gives
+the last approval waits for this outcome, and prints it.
 
 Without --language, a file that has been active before keeps its version of the
 language, and any other file gets the cluster's app_version.
 
 Exit codes: 0 the program is active; 2 FILE is not a valid program; 4 the outcome is
-unknown; 8 the cluster refuses the program, runs it already, or failed to activate it;
+unknown; 8 the cluster refuses the program or runs it already, or its upgrade fails;
 10 the proposal, whose id is printed, is waiting for other administrators.`,
 		Args: cli.Args(1, 1, "the file of a program"),
 	}
@@ -54,6 +57,7 @@ unknown; 8 the cluster refuses the program, runs it already, or failed to activa
 	o := defineChange(cmd).withReason(cmd)
 	language := cli.LanguageFlag(cmd)
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait for the other approvals, and for the outcome")
+	cmd.Flags().BoolVar(&o.force, "force", false, "propose the program even if its upgrade fails now, or cannot be tried")
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		return refusedIfDenied(p.proposeProgram(ctx, c, args[0], language(), o))
 	})
@@ -89,6 +93,9 @@ func (p *program) proposeProgram(
 			"see docs/programs.md#versions-of-the-language", plan.Program.Language, app.Language)
 	}
 
+	if o.force {
+		plan.Force()
+	}
 	deployment := &change{
 		Plan:          plan,
 		changeOptions: o,

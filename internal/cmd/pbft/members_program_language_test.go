@@ -142,6 +142,7 @@ func TestNobodyApprovesAmbiguousIndentationUnawares(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			plan.Force()
 			effect, err := client.Apply(t.Context(), plan)
 			if err != nil {
 				t.Fatal(err)

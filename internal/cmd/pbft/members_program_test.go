@@ -74,13 +74,13 @@ func TestASingleAdministratorDeploysAtOnce(t *testing.T) {
 		failing := sourceFile(t, failingUpgrade)
 
 		r.wants(t, exitOK, `2 |     return "one" # caf‹\u00e9›`, "program", "propose", first, "--dry-run")
-		r.wants(t, exitApplication, "still has no program", "program", "propose", failing)
+		r.wants(t, exitApplication, "still has no program", "program", "propose", failing, "--force")
 		r.wants(t, exitAbsent, "no program has been deployed", "program", "show")
 		r.wants(t, exitOK, "no program has been deployed", "status")
 
 		r.wants(t, exitOK, `"status":"done"`, "program", "propose", first, "--reason", "ticket 7", "--json")
 		r.wants(t, exitApplication, "already active", "program", "propose", first)
-		wantAll(t, r.want(t, exitApplication, "program", "propose", failing, "--json"),
+		wantAll(t, r.want(t, exitApplication, "program", "propose", failing, "--json", "--force"),
 			`"status":"rejected"`, "the old program stays", `no\nall is well`)
 
 		name := sha256Of(firstProgram)
@@ -103,7 +103,7 @@ func TestApproversSeeTheSourceTheDifferenceAndTheOutcome(t *testing.T) {
 		approver.wants(t, exitOK, "rejected", "reject", author.propose(t, "program", "propose", second))
 
 		id := author.propose(t, "program", "propose", second)
-		rival := approver.propose(t, "program", "propose", sourceFile(t, failingUpgrade))
+		rival := approver.propose(t, "program", "propose", sourceFile(t, failingUpgrade), "--force")
 		r.wantSource(t, secondProgram, id)
 		wantAll(t, r.want(t, exitOK, "proposals"), `-    return "one"`, `+    return "two"`)
 		wantAll(t, r.want(t, exitOK, "proposals", id, "--json"), `"replaces":"`+sha256Of(firstProgram), `"difference"`)
@@ -122,7 +122,7 @@ func TestEverybodyWhoAsksLearnsOfAFailedMigration(t *testing.T) {
 		r, author, approver := startWithTwoAdmins(t)
 		waiting := newTestbed(failingUpgrade)
 		code := make(chan int, 1)
-		go func() { code <- waiting.main([]string{"program", "propose", "-", "--wait", "-c", r.file}) }()
+		go func() { code <- waiting.main([]string{"program", "propose", "-", "--wait", "--force", "-c", r.file}) }()
 		time.Sleep(2 * time.Second)
 
 		const outcome = "the old program stays"
@@ -188,6 +188,10 @@ func TestApproveCompilesWhatTheAuthorHasNot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if _, err := client.Apply(t.Context(), plan); !errors.As(err, new(*pbftclient.RejectedError)) {
+			t.Fatalf("the invalid program gave %v, want a rejection", err)
+		}
+		plan.Force()
 		effect, err := client.Apply(t.Context(), plan)
 		if err != nil {
 			t.Fatal(err)
@@ -263,7 +267,7 @@ func TestOneReplicaCannotFalsifyAProgram(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r, author, approver := startWithTwoAdmins(t)
-		id := author.propose(t, "program", "propose", sourceFile(t, failingUpgrade))
+		id := author.propose(t, "program", "propose", sourceFile(t, failingUpgrade), "--force")
 		liar := r.withKeyedFake(t, func(s *grpc.Server) { pbftv1.RegisterClusterServiceServer(s, sourceForger{}) })
 
 		r.wantSource(t, firstProgram, liar)
@@ -304,7 +308,7 @@ func TestAProgramsErrorIsNeverTakenForAValue(t *testing.T) {
 
 		r.wants(t, exitApplication, "no such name", "submit", "get x")
 		r.wants(t, exitApplication, "no such name", "submit", "--read", "get x")
-		r.wants(t, exitUsage, "send the program's own operations", "get", "x")
+		r.wants(t, exitAbsent, "does not exist", "get", "x")
 	})
 }
 

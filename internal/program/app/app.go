@@ -16,6 +16,7 @@ package app
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 
@@ -40,7 +41,10 @@ type App struct {
 	calls, faults, timerFaults, fuel atomic.Uint64
 }
 
-var _ deployment.Runner = (*App)(nil)
+var (
+	_ deployment.Runner = (*App)(nil)
+	_ deployment.Trier  = (*App)(nil)
+)
 
 // MaxVersion implements statemachine.Versioned.
 func (*App) MaxVersion() uint64 { return Language }
@@ -128,20 +132,37 @@ func (a *App) migrate(b *batch, wanted deployment.Program) {
 	st := b.state.(deployment.State)
 
 	c := a.newCall(nil, Upgrade, "")
-	next, err := load(st.Source(wanted.Digest), wanted.Language, c.onPrint)
-	if errors.As(err, new(script.Problems)) {
-		err = errInvalid
-	}
-
-	if err != nil {
-		c.finish(err)
-	} else {
-		c.program = next
-		c.runIn(b)
-	}
+	c.upgradeIn(b, st.Source(wanted.Digest), wanted.Language)
 
 	st.Conclude(c.failure())
 	a.report(c)
+}
+
+// upgradeIn loads a source, and makes the call with it as a part of a batch.
+func (c *call) upgradeIn(b *batch, source string, language uint64) {
+	next, err := load(source, language, c.onPrint)
+	if errors.As(err, new(script.Problems)) {
+		err = errInvalid
+	}
+	if err != nil {
+		c.finish(err)
+		return
+	}
+
+	c.program = next
+	c.runIn(b)
+}
+
+// TryUpgrade implements deployment.Trier. The call is not reported, because a failure here is no fault of the cluster's
+// program.
+func (*App) TryUpgrade(b *statemachine.Batch, st statemachine.State, source string, language uint64) string {
+	c := &call{Report: Report{Function: Upgrade}}
+	c.upgradeIn(&batch{Batch: b, state: st}, source, language)
+
+	if len(c.Trace) == 0 {
+		return c.failure()
+	}
+	return fmt.Sprintf("line %d: %s", c.Trace[len(c.Trace)-1].Line, c.failure())
 }
 
 // fireTimers calls the program for as many of the due timers as the batch's budget allows. The others stay due.

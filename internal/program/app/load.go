@@ -151,6 +151,12 @@ func HandlesTimers(source string, language uint64) bool {
 	return err == nil && p.Function(string(Timer)) != nil
 }
 
+// LacksUpgrade reports whether a source is a valid program without a function upgrade, whose activation cannot fail.
+func LacksUpgrade(source string, language uint64) bool {
+	p, err := load(source, language, nil)
+	return err == nil && p.Function(string(Upgrade)) == nil
+}
+
 // active returns the active program, or nil if there is none.
 //
 // The cache cannot make replicas differ. It is checked against the state on every use, and filling it neither costs a

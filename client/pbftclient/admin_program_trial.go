@@ -1,0 +1,151 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/program/app"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+)
+
+// This file has the replicas try the upgrade of a program before it is proposed, so that nobody is asked to approve one
+// that must fail.
+
+// trialPatience extends the wait for a trial, which may have to queue behind those of other administrators.
+const trialPatience = 30 * time.Second
+
+// A trialVerdict is what f+1 replicas must agree on. The reason for a failure is not part of it, because correct
+// replicas try the upgrade at different times and on different states.
+type trialVerdict int
+
+const (
+	upgradeWorks trialVerdict = iota
+	upgradeFails
+	upgradeUntried   // The replica is too old to try it.
+	proposalRejected // The proposal would be refused for another reason, which its result will give.
+)
+
+// A trial is one replica's word on an upgrade.
+type trial struct {
+	verdict trialVerdict
+	failure string
+}
+
+// Force lets a plan from [Client.PlanProgram] be applied although its program has failed the trial, or could not be
+// tried. Use it if the upgrade depends on something that will have changed by the last approval. The reason becomes a
+// warning in Changes. Force does nothing to other plans.
+func (p *Plan) Force() {
+	if failed, ok := errors.AsType[failedTrial](p.refusal); ok {
+		p.Changes = append(p.Changes, "warning: "+failed.finding)
+		p.refusal = nil
+	}
+}
+
+// A failedTrial is the refusal of a plan that Plan.Force overrides.
+type failedTrial struct {
+	error
+	finding string
+}
+
+func (f failedTrial) Unwrap() error { return f.error }
+
+// tryUpgrade gives the plan for a program a refusal, unless f+1 replicas say that it would become active now. If they
+// are too old to say, it adds a warning.
+func (p *Plan) tryUpgrade(ctx context.Context, view *clusterview.View) {
+	reject := func(finding, remedy string) {
+		reason := fmt.Sprintf("nothing was proposed, because %s; %s", finding, remedy)
+		p.refusal = failedTrial{error: &RejectedError{Reason: reason}, finding: finding}
+	}
+
+	d := p.Program
+	if app.LacksUpgrade(d.Source, d.Language) {
+		return
+	}
+	if err := app.Check(d.Source, d.Language); err != nil && app.CheckLanguage(d.Language) == nil {
+		reject("the program cannot become active", fmt.Sprintf("it is not valid: %.200q", err.Error()))
+		return
+	}
+
+	patient := *view
+	patient.Patience += trialPatience
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (trial, error) { return askForTrial(ctx, g, p.op) }
+
+	switch agreed, err := countTrials(view.Voters(), clusterview.Poll(ctx, &patient, ask)); {
+	case err != nil:
+		finding := fmt.Sprintf("the function upgrade could not be tried: %v", err)
+		refusal := fmt.Errorf("nothing was proposed; try again, or skip the trial with --force: %s", finding)
+		p.refusal = failedTrial{error: markedError{error: refusal, mark: ErrNotSent}, finding: finding}
+	case agreed.verdict == upgradeFails:
+		reject("the function upgrade fails on the current state: "+agreed.failure,
+			"correct it (see docs/programs.md#upgrade), or use --force if the cause will be gone by the last approval")
+	case agreed.verdict == upgradeUntried:
+		p.Changes = append(p.Changes, "warning: the function upgrade was not tried, because too few replicas have been "+
+			"upgraded; try it on a backup (see docs/programs.md#upgrade)")
+	}
+}
+
+// countTrials returns the verdict of f+1 voters. Its failure is printable.
+func countTrials(voters quorum.Voters, answers iter.Seq[quorum.Answer[trial]]) (trial, error) {
+	var verdicts quorum.Tally[trialVerdict]
+	var failures quorum.Tally[string]
+	disagreement := &quorum.Disagreement{Needed: voters.WeakQuorum()}
+	for a := range answers {
+		if a.Err != nil {
+			disagreement.Failures = append(disagreement.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
+			continue
+		}
+
+		verdict := a.Value.verdict
+		same := verdicts.Add(a.Replica, verdict)
+		if verdict == upgradeFails {
+			failures.Add(a.Replica, escape.Clip(a.Value.failure, rules.MaxFailure))
+		}
+
+		if verdict != upgradeUntried && voters.Vouch(same) {
+			return trial{verdict: verdict, failure: describeFailure(&failures, voters)}, nil
+		}
+
+		// The old replicas answer first, so their word counts only once too few others are left.
+		if verdict == upgradeUntried && !voters.Vouch(^same) {
+			break
+		}
+	}
+
+	if voters.Vouch(verdicts.Saying(upgradeUntried)) {
+		return trial{verdict: upgradeUntried}, nil
+	}
+	return trial{}, disagreement
+}
+
+// describeFailure quotes the reason, which the program has chosen, so that it cannot pass for the client's own words.
+func describeFailure(failures *quorum.Tally[string], voters quorum.Voters) string {
+	if text, ok := failures.Agreed(voters); ok {
+		return strconv.Quote(text)
+	}
+	return quorum.Explain(failures, voters)
+}
+
+func askForTrial(ctx context.Context, conn grpc.ClientConnInterface, op []byte) (trial, error) {
+	in := &pbftv1.RehearseRequest{Operation: op, TryUpgrade: true}
+	switch out, err := pbftv1.NewRehearsalServiceClient(conn).Rehearse(ctx, in); {
+	case clusterview.Denied(err), out.GetRejection() != "":
+		return trial{verdict: proposalRejected}, nil
+	case err != nil:
+		return trial{}, err
+	case !out.GetUpgradeTried():
+		return trial{verdict: upgradeUntried}, nil
+	case out.GetUpgradeFailure() != "":
+		return trial{verdict: upgradeFails, failure: out.GetUpgradeFailure()}, nil
+	}
+	return trial{verdict: upgradeWorks}, nil
+}

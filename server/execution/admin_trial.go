@@ -1,0 +1,42 @@
+package execution
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+var errOnlyTried = errors.New("the upgrade has only been tried")
+
+// TryUpgrade returns the reason why a program would not become active if the next batch had the time nowUS, or "".
+//
+// The upgrade runs on the state itself, because a copy would take as long as the state is large. Its changes are undone
+// in the same way as those of a call that fails, and its events are dropped.
+func TryUpgrade(e *Engine, app deployment.Trier, p *request.Program, nowUS int64) (failure string) {
+	defer func() {
+		// A single administrator chooses this source, so a bug in the compiler must not stop the replicas.
+		if bug := recover(); bug != nil {
+			failure = fmt.Sprintf("the replica has failed to run it (a bug: please report it): %v", bug)
+		}
+
+		// The program chooses the text, and protobuf refuses invalid UTF-8.
+		failure = strings.ToValidUTF8(failure[:min(len(failure), rules.MaxFailure)], "?")
+	}()
+
+	batch := &statemachine.Batch{
+		N: e.lastN + 1, TimeUS: max(nowUS+e.leadUS(), e.lastTimeUS), Seed: p.Digest(), Version: e.cfg.AppVersion,
+	}
+	st := e.appState()
+	st.applying = true
+
+	_ = st.Atomically(func() error {
+		failure = app.TryUpgrade(batch, st, p.Source, p.Language)
+		return errOnlyTried
+	})
+	return failure
+}
