@@ -123,12 +123,15 @@ class RefusalTest(ClusterTest):
         self.give(b"OK")
         for application in "log", "etcd", "program":
             calls = self.calls_of(application)
-            for call in (
-                lambda: calls.put("k", b"v", None, None, deadline()),
-                lambda: calls.delete("k", None, deadline()),
+            reads = (
                 lambda: calls.get("k", deadline()),
                 lambda: calls.keys("", deadline()),
                 lambda: calls.page("", "", 1, False, deadline()),
+            )
+            for call in (
+                *(() if application == "program" else reads),
+                lambda: calls.put("k", b"v", None, None, deadline()),
+                lambda: calls.delete("k", None, deadline()),
                 lambda: calls.cas("k", "a", "b", None, deadline()),
                 lambda: calls.add("k", 1, None, None, None, deadline()),
                 lambda: calls.atomic([{"op": "get", "key": "k"}], (), None, deadline()),

@@ -4,6 +4,7 @@ import { Subject } from "./answer.js";
 import { addTo, type AtomicResult, putExpiring, runAtomically, type Step } from "./atomic.js";
 import { Cluster } from "./cluster.js";
 import type { Config } from "./config.js";
+import { Entries } from "./entries.js";
 import { ApplicationError, ConfigError, PbftError } from "./errors.js";
 import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./feed.js";
 import { follow, LONG_POLL, Pager } from "./follow.js";
@@ -14,13 +15,14 @@ import {
   checkStore,
   deleteKey,
   getValue,
+  keysAfter,
   putValue,
   type Read,
   type Submit,
   swapValue,
 } from "./kv.js";
 import type { Line } from "./line.js";
-import { listKeys } from "./listing.js";
+import { type KeysAfter, listKeys } from "./listing.js";
 import { type Lock, takeLock } from "./lock.js";
 import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
 import type {
@@ -37,7 +39,7 @@ import type {
   SubmitOptions,
 } from "./options.js";
 import { fullestReceipt } from "./outcome.js";
-import { type Page, readPage } from "./page.js";
+import { checkedRange, MAX_LISTED, type Page, pageOfProgram, pageOfStore } from "./page.js";
 import { Backlog, type Place } from "./places.js";
 import { Reader } from "./reader.js";
 import { NEEDS_KV } from "./reads.js";
@@ -59,13 +61,15 @@ const NAMING = ["idempotencyKey", "number"] as const;
 /**
  * A client that believes only what enough replicas have signed. Any number of calls may run at the same time.
  *
- * The calls of the kv application throw a ConfigError if the cluster runs the application log, etcd or program.
+ * The calls of the kv application throw a ConfigError if the cluster runs the application log, etcd or program. Only
+ * `get`, `list` and `page` also read a program's entries, for which the key needs the right "backup".
  */
 export class Client {
   readonly clientId: string;
   readonly #cluster: Cluster;
   readonly #reader: Reader;
   readonly #sharedReads: SharedReads;
+  readonly #entries: Entries;
   readonly #writers = new Map<string, Writer>();
   readonly #backlog = new Backlog();
   readonly #calls = new Set<Stopper>();
@@ -95,6 +99,7 @@ export class Client {
     this.#cluster = new Cluster({ ...options }, this.clientId.replace(/\/.*/s, ""), transport);
     this.#reader = new Reader(this.#cluster, this.#reading, (id) => this.#writer(id));
     this.#sharedReads = new SharedReads(this.#cluster);
+    this.#entries = new Entries(this.#cluster, this.#reading);
   }
 
   /** The latest members that the client has verified. A later client can start from them. */
@@ -149,7 +154,7 @@ export class Client {
   }
 
   /**
-   * Returns the value of a key of the kv application as text, or undefined if there is none.
+   * Returns the value of a key of kv or of a program as text, or undefined if there is none.
    *
    * @throws TypeError if the value is not UTF-8.
    */
@@ -161,6 +166,8 @@ export class Client {
   /** Like `get`, but returns the value's bytes. */
   getBytes(key: string | Uint8Array, options: CallOptions = {}): Promise<Uint8Array | undefined> {
     return this.#call(options, async (signal) => {
+      if (this.#entries.needed) return this.#entries.get(checkedKey(key, 0), signal);
+
       const bytes = checkedKey(key);
       const shared = this.#sharedReads.usable ? await this.#sharedReads.get(bytes, signal) : undefined;
       return shared === undefined ? getValue(this.#storeReader(signal), bytes) : (shared ?? undefined);
@@ -220,25 +227,34 @@ export class Client {
   }
 
   /**
-   * Returns all keys of the kv application that have a prefix, in order, as they were at one moment. To limit their
+   * Returns all keys of kv or of a program that have a prefix, in order, as they were at one moment. To limit their
    * number, use `page`.
    *
-   * @throws UnavailableError if they need several pages, the cluster keeps changing, and this client cannot mirror kv.
+   * @throws UnavailableError if they need several pages, the cluster keeps changing, and this client cannot mirror.
    */
   list(prefix: string | Uint8Array = "", options: CallOptions = {}): Promise<string[]> {
     return this.#call(options, (signal) => {
-      const pager = new Pager(this.#cluster, (work) => work(signal));
-      return listKeys(this.#storeReader(signal), pager, prefix);
+      const bytes = checkedKey(prefix, 0);
+      const readPage: KeysAfter = (after) =>
+        this.#entries.needed
+          ? pageOfProgram(this.#entries, { prefix: bytes, after, limit: MAX_LISTED, values: false }, signal)
+          : keysAfter(this.#storeReader(signal), bytes, after);
+      return listKeys(readPage, new Pager(this.#cluster, (work) => work(signal)), bytes);
     });
   }
 
   /**
-   * Returns up to `limit` keys of the kv application that have a prefix and follow `after`, in order. This is a single
-   * read, so the page ends early if it nears 1 MiB.
+   * Returns up to `limit` keys of kv or of a program that have a prefix and follow `after`, in order. This is a single
+   * read, so a large page may end early.
    */
   async page(prefix: string | Uint8Array = "", options: PageOptions = {}): Promise<Page> {
     const checked = checkOptions("page", options, "after", "limit", "values");
-    return this.#call(checked, (signal) => readPage(this.#storeReader(signal), prefix, checked));
+    const range = checkedRange(prefix, checked);
+    return this.#call(checked, (signal) =>
+      this.#entries.needed
+        ? pageOfProgram(this.#entries, range, signal)
+        : pageOfStore(this.#storeReader(signal), range),
+    );
   }
 
   /**

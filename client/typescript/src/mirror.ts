@@ -79,7 +79,7 @@ function toChange({ topic, request: { op }, value }: RawEntry): Put | Delete {
 }
 
 /** Decodes a page of the state, or returns undefined if the question's position belongs to another history. */
-function parseEntries(encoded: Uint8Array) {
+export function parseEntries(encoded: Uint8Array) {
   const r = new Reader(encoded);
   const state = r.uint(1);
   if (state === PageState.OTHER_HISTORY) return undefined;

@@ -109,12 +109,11 @@ await test("the calls of the store send nothing to another application", async (
   const fake = giving(t, "OK");
   for (const stateMachine of ["log", "etcd", "program"]) {
     const client = fake.client({}, { stateMachine });
+    const reads = [() => client.get("k"), () => client.list(), () => client.page()];
     for (const call of [
+      ...(stateMachine === "program" ? [] : reads),
       () => client.put("k", "v"),
       () => client.delete("k"),
-      () => client.get("k"),
-      () => client.list(),
-      () => client.page(),
       () => client.cas("k", "a", "b"),
       () => client.add("k", 1),
       () => client.atomic([{ op: "get", key: "k" }]),

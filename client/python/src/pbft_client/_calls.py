@@ -10,6 +10,7 @@ from ._answer import Question, Subject
 from ._atomic import AtomicResult, Condition, Step, add_command, add_result, atomic_command, atomic_result, expiring_put
 from ._cluster import Cluster
 from ._encoding import to_bytes
+from ._entries import Entries
 from ._errors import ApplicationError, ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
 from ._follow import Pager
 from ._gate import MAX_IN_FLIGHT, Gate
@@ -28,7 +29,7 @@ from ._kv import (
 from ._line import Line
 from ._listing import list_keys
 from ._outcome import fullest_receipt, is_lost_number
-from ._page import Page, page_command, page_result
+from ._page import MAX_LISTED, Page, check_page_options, page_command, page_result
 from ._phrases import ERROR, KV_AGAIN, LIST_NEEDS_JSON, READ_AGAIN, READ_UNSUPPORTED, READ_WRITES
 from ._places import Backlog, Place
 from ._reads import (
@@ -57,6 +58,7 @@ class Calls:
         self._backlog = Backlog()
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
         self._gets = SharedReads(cluster)
+        self._entries = Entries(cluster, self._reading)
         self.lock_lines: WeakValueDictionary[bytes, Line] = WeakValueDictionary()  # By the lock's key.
         self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 
@@ -119,6 +121,9 @@ class Calls:
         return f"{self.cluster.executed + 1}.0"
 
     async def get(self, key: str | bytes, deadline: float) -> bytes | None:
+        if self._runs_program:
+            return await self._entries.get(encode_key(key, least=0), deadline)
+
         key = encode_key(key)
         found = await self._gets.get(key, deadline)
         if not isinstance(found, Detour):
@@ -191,7 +196,18 @@ class Calls:
         return [decode_key(key) for key in keys]
 
     async def page(self, prefix: str | bytes, after: str | bytes, limit: int, values: bool, deadline: float) -> Page:
-        return page_result(await self._read_store(page_command(prefix, after, limit, values), deadline))
+        check_page_options(limit, values)
+        prefix, after = encode_key(prefix, least=0), encode_key(after, least=0)
+        if not self._runs_program:
+            return page_result(await self._read_store(page_command(prefix, after, limit, values), deadline))
+
+        entries, more = await self._entries.page(prefix, after, limit, values, deadline)
+        keys = tuple(decode_key(entry.key) for entry in entries)
+        return Page(keys, tuple(entry.value for entry in entries) if values else (), more)
+
+    @property
+    def _runs_program(self) -> bool:
+        return self.cluster.config.state_machine == "program"
 
     async def _read_store(self, op: bytes, deadline: float) -> Answer:
         """Send a read of kv. Only another application takes it for a write, so submitting it would not help."""
@@ -200,6 +216,10 @@ class Calls:
 
     async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
         """Return a page of keys, and whether more follow."""
+        if self._runs_program:
+            entries, more = await self._entries.page(prefix, after, MAX_LISTED, False, deadline)
+            return [entry.key for entry in entries], more
+
         if not needs_json(prefix + after):
             answer = await self._read_store(b"list %s %s" % (prefix, after), deadline)
             if not answer.result.startswith(LIST_NEEDS_JSON):

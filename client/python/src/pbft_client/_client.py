@@ -135,7 +135,8 @@ class _Base:
 class Client(_Base):
     """A client that believes only what enough replicas have signed. Threads and forked processes may share it.
 
-    The calls of the kv application raise a ConfigError if the cluster runs the application log, etcd or program.
+    The calls of the kv application raise a ConfigError if the cluster runs the application log, etcd or program. Only
+    `get`, `list` and `page` also read a program's entries, for which the key needs the right "backup".
 
     Args:
         config: The replicas to trust at first, or the path of pbft.yaml.
@@ -213,9 +214,9 @@ class Client(_Base):
         return block(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
 
     def get(self, key: str | bytes, *, timeout: float | None = None) -> bytes | None:
-        """Return the value of a key of the kv application, or None if there is none.
+        """Return the value of a key of kv or of a program, or None if there is none.
 
-        Concurrent gets share one signed answer.
+        Concurrent gets of kv share one signed answer.
         """
         return block(self._calls.get(key, self._deadline(timeout)))
 
@@ -291,10 +292,10 @@ class Client(_Base):
         return block(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
 
     def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
-        """Return the keys of the kv application that have a prefix, in order, as they were at one moment.
+        """Return the keys of kv or of a program that have a prefix, in order, as they were at one moment.
 
         Raises:
-            UnavailableError: They need several pages, the cluster keeps changing, and this client cannot mirror kv.
+            UnavailableError: They need several pages, the cluster keeps changing, and this client cannot mirror.
         """
         return block(self._calls.keys(prefix, self._deadline(timeout)))
 
@@ -307,9 +308,9 @@ class Client(_Base):
         values: bool = False,
         timeout: float | None = None,
     ) -> Page:
-        """Return up to `limit` keys of the kv application that have a prefix and follow `after`, in order.
+        """Return up to `limit` keys of kv or of a program that have a prefix and follow `after`, in order.
 
-        This is a single read, so the page ends early if it nears 1 MiB. The limit can be at most 1,000.
+        This is a single read, so a large page may end early. The limit can be at most 1,000.
         """
         return block(self._calls.page(prefix, after, limit, values, self._deadline(timeout)))
 

@@ -30,7 +30,7 @@ async def list_keys(pager: Pager, prefix: bytes, keys_after: KeysAfter, deadline
 
     raise UnavailableError(
         f"the list needs several pages, and the cluster changed while they were read, {_ATTEMPTS} times in a row; "
-        "to make up for that, a client must be able to mirror the application kv (see docs/feeds.md): "
+        "to make up for that, a client must be able to mirror the application kv or program (see docs/feeds.md): "
         "use page if the keys need not be those of one moment"
     )
 
@@ -47,7 +47,7 @@ async def _read_pages(keys_after: KeysAfter) -> set[bytes]:
 async def _apply_changes(pager: Pager, prefix: bytes, keys: set[bytes], start: Position, end: Position) -> bool:
     """Turn keys that were read between two positions into those at the second, and report whether that was possible."""
     # Another application may store other keys than those that it lists. A position goes back only after a seal.
-    if pager.cluster().config.state_machine != "kv" or end.batch <= start.batch:
+    if pager.cluster().config.state_machine not in ("kv", "program") or end.batch <= start.batch:
         return False
 
     at = start

@@ -69,7 +69,7 @@ class _Restart(Exception):
         self.reason = reason
 
 
-class _Entries(NamedTuple):
+class StatePage(NamedTuple):
     """A page of the state. It is true at the position `at`, and `next` is the first key of the following page."""
 
     state: PageState
@@ -79,21 +79,21 @@ class _Entries(NamedTuple):
     size: int = 0
 
 
-def _parse_entries(encoded: bytes) -> _Entries:
+def parse_entries(encoded: bytes) -> StatePage:
     r = Reader(encoded)
     state = r.uint(1)
     if state == PageState.OTHER_HISTORY:
-        return _Entries(PageState.OTHER_HISTORY)
+        return StatePage(PageState.OTHER_HISTORY)
     check(state == PageState.ENTRIES, f"a page of entries has the unknown state {state}")
 
     at = Position(r.uint(8) + 1, 0, r.take(STAMP_SIZE))
     more, following = r.uint(1), r.sized()
     puts = tuple(Put(r.sized(), r.sized()) for _ in r.items(len(encoded)))
     r.end()
-    return _Entries(PageState.ENTRIES, at, following if more else None, puts, len(encoded))
+    return StatePage(PageState.ENTRIES, at, following if more else None, puts, len(encoded))
 
 
-def _is_short(page: _Entries) -> bool:
+def _is_short(page: StatePage) -> bool:
     return page.next is not None and page.size < _SHORT_PAGE
 
 
@@ -185,7 +185,7 @@ class Mirror:
         start: bytes | None = self._prefix
         while start is not None:
             op = sized(self._target.resume) + sized(self._prefix) + sized(start)
-            page = await self.pager.ask(Subject.STATE, op, _parse_entries, _is_short)
+            page = await self.pager.ask(Subject.STATE, op, parse_entries, _is_short)
             _require_history(page.state)
 
             self._target = page.at

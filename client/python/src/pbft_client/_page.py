@@ -1,10 +1,10 @@
-"""One page of a list in the kv application."""
+"""One page of a list of entries."""
 
 from dataclasses import dataclass
 
 from ._encoding import printable
 from ._errors import ConfigError
-from ._kv import decode_data, decode_key, encode_json, encode_key, json_result
+from ._kv import decode_data, decode_key, encode_json, json_result
 from ._results import Answer
 
 MAX_LISTED = 1000
@@ -21,13 +21,15 @@ class Page:
     """Whether further keys follow. To get them, pass the last key as `after`."""
 
 
-def page_command(prefix: str | bytes, after: str | bytes, limit: int, values: bool) -> bytes:
+def check_page_options(limit: int, values: bool) -> None:
     if not isinstance(limit, int) or isinstance(limit, bool) or not 1 <= limit <= MAX_LISTED:
         raise ConfigError(f"limit must be an int between 1 and {MAX_LISTED}, got {printable(repr(limit))}")
     if not isinstance(values, bool):
         raise ConfigError(f"values must be True or False, got {printable(repr(values))}")
 
-    fields = {"op": "list", "prefix": encode_key(prefix, least=0), "after": encode_key(after, least=0), "limit": limit}
+
+def page_command(prefix: bytes, after: bytes, limit: int, values: bool) -> bytes:
+    fields = {"op": "list", "prefix": prefix, "after": after, "limit": limit}
     if values:  # By the order of the fields, _check_json_form tells this from the first form of a list.
         fields = dict(sorted(fields.items()), values=True)
     return encode_json(fields).encode()
