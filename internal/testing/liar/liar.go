@@ -8,8 +8,8 @@
 // need a signature or a special encoding know the types that they forge.
 //
 // liar.go chooses the tactics, front.go serves the ports, and relay.go applies the tactics to calls. The lies
-// themselves are in alter.go, sign.go, useless.go and burden.go, and draw on what memory.go has overheard. rival.go
-// adds the requests of other callers, and saved.go edits saved proofs.
+// themselves are in alter.go, sign.go, pages.go, useless.go and burden.go, and draw on what memory.go has overheard.
+// rival.go adds the requests of other callers, and saved.go edits saved proofs.
 package liar
 
 import (
@@ -52,6 +52,9 @@ const (
 	// These need [Rivals], and apply to the groups that the libraries send.
 	Outrun Tactic = "outrun" // Outrun carries a group out, has its numbers closed, and then refuses it.
 	Copy   Tactic = "copy"   // Copy has a group compete with another client's that has the same session.
+
+	// Mispage needs [Options.Entries]. It answers a direct read with an old page, a shortened one, or another key's.
+	Mispage Tactic = "mispage"
 )
 
 // lies lists the tactics of the liar itself.
@@ -108,6 +111,8 @@ type Options struct {
 	Distance time.Duration
 	// Rivals, if it is set, adds the tactics Outrun and Copy to the plan.
 	Rivals *Rivals
+	// Entries adds the tactic Mispage to the plan. For some seeds, that replaces the plan; see [OnlyMispages].
+	Entries bool
 }
 
 // A Liar is one faulty replica. It is safe for concurrent use.
@@ -136,6 +141,12 @@ func New(o Options) *Liar {
 	if o.Rivals != nil {
 		l.plan[Outrun] = 2
 		l.plan[Copy] = 6
+	}
+	if o.Entries {
+		l.plan[Mispage] = 2
+	}
+	if o.Entries && OnlyMispages(o.Seed) {
+		l.plan = Plan{Mispage: 1, Sever: 2}
 	}
 	if l.plan[Junk] > 0 {
 		l.junk = junkChains(o.Cluster)

@@ -21,6 +21,8 @@ type memory struct {
 
 	// answers holds the last response to each question. Only the length of a test bounds it.
 	answers map[string]proto.Message
+	// pages holds the first signed page of the state for each query, whatever its cursor.
+	pages map[string]*pbftv1.Answer
 }
 
 type setting struct{ name, value string }
@@ -32,6 +34,7 @@ func newMemory() memory {
 		values:   map[string][]protoreflect.Value{},
 		settings: map[setting]bool{},
 		answers:  map[string]proto.Message{},
+		pages:    map[string]*pbftv1.Answer{},
 	}
 }
 

@@ -190,6 +190,7 @@ func (f *front) onRequest(m method, in proto.Message) (proto.Message, []move) {
 		}
 	}
 
+	l.spoil(Mispage, in, l.askForOtherPage)
 	if !m.IsStreamingClient() && l.uses(Misask) {
 		in = l.misask(in)
 	}
@@ -250,6 +251,8 @@ func (l *Liar) refusal() codes.Code {
 func (l *Liar) liesFor(m method, truth, stale proto.Message) []proto.Message {
 	l.spoil(Understate, truth, l.understate)
 	l.spoil(Withhold, truth, l.withhold)
+	l.notePage(truth)
+	l.spoil(Mispage, truth, l.forgePage)
 
 	var lie proto.Message
 	switch {

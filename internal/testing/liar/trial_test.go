@@ -100,7 +100,7 @@ type trial struct {
 func newTrial(t *testing.T, seed uint64, app string, distance time.Duration, settings ...setting) *trial {
 	x := &trial{seed: seed, followers: map[string]*follower{}}
 	x.liarIndex = x.random("liar").IntN(leaver)
-	o := liar.Options{Seed: seed, Index: x.liarIndex, Distance: distance}
+	o := liar.Options{Seed: seed, Index: x.liarIndex, Distance: distance, Entries: app == "program"}
 	if app == "kv" {
 		o.Rivals = rivals
 		x.books = &books{highest: map[string]int64{}}

@@ -35,10 +35,13 @@ type fact struct {
 	client, op string
 }
 
-// application returns the state machine for a replica, which is either the register or the store that pbftd runs.
+// application returns the state machine for a replica, which is the register, or one that pbftd runs.
 func application(cfg *config.Config, g *register) statemachine.StateMachine {
-	if cfg.StateMachine == "kv" {
+	switch cfg.StateMachine {
+	case "kv":
 		return &kv.WithPast{}
+	case "program":
+		return nil // The replica then takes the built-in one.
 	}
 	return g
 }

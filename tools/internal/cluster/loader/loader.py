@@ -125,6 +125,11 @@ def for_liar(client: Client, op: Fields, timeout: float) -> Fields:
             return {"Result": str(total)}
         case "get":
             return {"Result": (client.get(op["Op"], timeout=timeout) or b"").decode()}
+        case "page":
+            page = client.page(op["Op"], limit=op["Number"], values=True, timeout=timeout)
+            return {"Result": b" ".join(page.values + (b"more",) * page.more).decode()}
+        case "list":
+            return {"Result": " ".join(client.list(op["Op"], timeout=timeout))}
         case "check":
             return {"Result": client.submit(op["Op"], check=True, timeout=timeout).text}
         case "lock":

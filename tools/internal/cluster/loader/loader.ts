@@ -127,6 +127,12 @@ async function forLiar(client: Client, op: Operation, timeout: number): Promise<
       return { Result: String(await client.add(op.Op, op.Number, { idempotencyKey: op.Key || undefined, timeout })) };
     case "get":
       return { Result: await client.get(op.Op, { timeout }) };
+    case "page": {
+      const { values, more } = await client.page(op.Op, { limit: op.Number, values: true, timeout });
+      return { Result: (more ? [...values, "more"] : values).join(" ") };
+    }
+    case "list":
+      return { Result: (await client.list(op.Op, { timeout })).join(" ") };
     case "check":
       return { Result: (await client.submit(op.Op, { check: true, timeout })).text };
     case "lock": {
