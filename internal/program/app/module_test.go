@@ -200,12 +200,10 @@ func TestOneCallCanDoWhatTheManualSays(t *testing.T) {
 		t.Fatal(err)
 	}
 	words := []string{"create"}
-	for i := range 90 {
+	for i := range 130 {
 		words = append(words, fmt.Sprintf("LOT-%08d", i))
 	}
-	create := op(strings.Join(words, " "))
-	create.Number = 1 << 50 // Most clients take their numbers from the clock.
-	checkNearlyAllFuel(t, "lots.star", box.Submit(create)[0])
+	checkNearlyAllFuel(t, "lots.star", box.Submit(op(strings.Join(words, " ")))[0])
 
 	for _, work := range []string{
 		`len([pbft.put(k, json.encode(json.decode(pbft.get(k)))) for k in ["bid/%08d" % i for i in range(150)]])`,
