@@ -44,6 +44,7 @@
 //	admin_own_spaces.go     the spaces of the organisations
 //	admin_enforcement.go    refusing spaces that the application would ignore
 //	admin_programs.go       the approval and activation of programs
+//	admin_trial.go          trying the upgrade of a program before it is proposed
 //	admin_change.go         changes to the members and settings
 //	admin_organisations.go  the organisations that clients belong to
 //	admin_own.go            the clients that an organisation manages without votes

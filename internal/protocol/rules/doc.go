@@ -55,4 +55,5 @@
 //	version10.go organisations that own their clients and spaces, floors, and the authors of changes (since version 10)
 //	endings.go   the endings of names such as erp@north (since version 10, like the following)
 //	own_clients.go the clients that an organisation manages itself
+//	version10_entries.go limits for pages of the state, which every replica then accepts
 package rules
