@@ -95,4 +95,5 @@
 //	backup_verify.go        verifying the pieces
 //	backup_adopt.go         starting a new cluster from the pieces
 //	rollback.go             what a restore, or a seal that may lose writes, changes in the state
+//	backup_convert.go       turning an adopted store into a program's state
 package execution
