@@ -292,9 +292,9 @@ func TestAReplacedAdministratorStaysOut(t *testing.T) {
 				stolen := j.Admin
 				backup := j.path(0, "backup")
 				j.save(backup)
-				j.Admin = keyFrom(9)
-				edit := pbftclient.SetValues(config.Value{Name: "admins", Value: publicOf(j.Admin)})
+				edit := pbftclient.SetValues(config.Value{Name: "admins", Value: publicOf(keyFrom(9))})
 				j.change(j.AdminClient().PlanEdit(t.Context(), edit, false))
+				j.Admin = keyFrom(9)
 				j.halt()
 
 				j.loseDisks(1, 2, 3)
@@ -479,7 +479,7 @@ func TestAVoterChecksTheTimeOfARollback(t *testing.T) {
 		j.followers(j.vote(0, "", "restore", backup), backup, 1, 2, 3)
 		j.startAgain()
 		j.halt()
-		time.Sleep(time.Hour)
+		time.Sleep(2 * time.Minute)
 
 		// Each of these remembers the last rollback: the data, the record of the votes, and the cluster's id.
 		again := []string{"restore", backup, "--from", from}
@@ -492,8 +492,8 @@ func TestAVoterChecksTheTimeOfARollback(t *testing.T) {
 			}
 		}
 		for i := range 3 {
-			j.refuses(i, "nearer to the last rollback", append(again, at(-31*time.Minute))...)
-			j.vote(i, "", append(again, at(-29*time.Minute))...)
+			j.refuses(i, "nearer to the last rollback", append(again, at(-90*time.Second))...)
+			j.vote(i, "", append(again, at(-30*time.Second))...)
 		}
 	})
 }

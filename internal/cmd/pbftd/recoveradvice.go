@@ -107,8 +107,8 @@ func (a *adviser) rollBack() {
 		a.say("Fewer than %d of the old voters have voted for this state from their own data, so it may lack answered "+
 			"requests. If more of them have their data, ask for their votes.", protocol.Quorum(a.count.Voters))
 	}
-	a.say("Only a rollback may lose requests, because it keeps numbers from repeating and revoked keys from coming back. " +
-		"Everybody votes again with the same --rollback, even those that have finished. This host runs:")
+	a.say("Only a rollback may lose requests, because it keeps numbers from repeating and revoked keys from coming " +
+		"back. Everybody votes again with the same --rollback, even those that have finished. This host runs:")
 	a.sayVote(a.voted.command(), a.joint)
 }
 

@@ -60,7 +60,7 @@ func (e *edits) define(fs *pflag.FlagSet) {
 		"admin-key":   "replace an administrator's public key, given as `OLD,NEW`",
 		"replica-key": "set a replica's public key, given as `INDEX=KEY`",
 		"address":     "move or add a replica, given as `INDEX=HOST:PORT[,PEERPORT]`",
-		"remove":      "remove an organisation with all that it holds, a replica or an administrator, given as `NAME|INDEX|KEY`",
+		"remove":      "remove a whole organisation, a replica or an administrator, given as `NAME|INDEX|KEY`",
 	}
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		fs.Func(name, flags[name]+"; may be repeated", func(arg string) error {

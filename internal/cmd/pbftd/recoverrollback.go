@@ -95,7 +95,7 @@ func (f *rollbackFlags) defineRollback(fs *pflag.FlagSet, usage string) {
 		})
 	}
 	defineKeys("bar-key", &f.bar, "revoke the client that has this public `KEY`, and never grant the key again")
-	defineKeys("keep-key", &f.keep, "let this public `KEY` come back, although this host's records say that it was revoked")
+	defineKeys("keep-key", &f.keep, "let this public `KEY` come back, although this host knows it to be revoked")
 
 	fs.StringSliceVar(&f.newer, "newer", nil, "also look for revocations in these later `RECORD,…`: "+
 		`data directories, backups or the output of "pbft audit --json"`)

@@ -130,7 +130,7 @@ func (c *Count) Decide() Ruling {
 	return Ruling{Remedy: Finish, Losses: losses, Keep: c.keep()}
 }
 
-// NeedsRollback reports whether this host may finish with the quorum's state, and with these losses, only in a rollback.
+// NeedsRollback reports whether it takes a rollback for this host to finish with the quorum's state and its losses.
 func (c *Count) NeedsRollback(losses []Loss) bool {
 	if !c.Ordinary {
 		return false
