@@ -46,8 +46,8 @@ func TestARecoveryCompletesAnInterruptedDeparture(t *testing.T) {
 		runs(t, exitOK, "", "recover", "restore", saved, dir, "--from", j.path(0, defaultConfig))
 		runs(t, exitFailed, "as LEAVING: remove them", "recover", "seal", "--set=organisations=LEAVING=3",
 			"-c", j.path(0, defaultConfig))
-		for i := range 4 { // It takes a quorum of the five old voters to show that the seal is complete.
-			j.vote(i, "remove replica 5 (LEAVING)", "seal")
+		for i := range 3 { // Three of the five old voters cannot show that the seal is complete.
+			j.vote(i, "remove replica 5 (LEAVING)", "seal", rollBack)
 		}
 		for i := range 3 {
 			j.finish(i, exitOK, "agree")

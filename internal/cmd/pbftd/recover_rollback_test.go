@@ -83,6 +83,22 @@ func (j *joint) give(name string, key ed25519.PrivateKey, rights pbftclient.Righ
 	return err
 }
 
+// setAdmins changes the administrators and their quorum, and waits until that is in force.
+func (j *joint) setAdmins(quorum string, admins ...ed25519.PrivateKey) {
+	var list []string
+	for _, key := range admins {
+		list = append(list, publicOf(key))
+	}
+	edit := pbftclient.SetValues(
+		config.Value{Name: "admins", Value: strings.Join(list, ",")},
+		config.Value{Name: rules.AdminQuorumName, Value: quorum},
+	)
+
+	admin := j.as(request.AdminClient, j.Admin)
+	must(admin.Apply(j.t.Context(), must(admin.PlanEdit(j.t.Context(), edit, false))))
+	time.Sleep(5 * time.Second) // On the fake clock, this lets the epoch begin.
+}
+
 func (j *joint) works(name string, key ed25519.PrivateKey) bool {
 	ctx, cancel := context.WithTimeout(j.t.Context(), time.Minute)
 	defer cancel()
@@ -292,9 +308,9 @@ func TestAReplacedAdministratorStaysOut(t *testing.T) {
 				stolen := j.Admin
 				backup := j.path(0, "backup")
 				j.save(backup)
-				edit := pbftclient.SetValues(config.Value{Name: "admins", Value: publicOf(keyFrom(9))})
-				j.change(j.AdminClient().PlanEdit(t.Context(), edit, false))
+				j.setAdmins("1", stolen, keyFrom(9))
 				j.Admin = keyFrom(9)
+				j.setAdmins("1", j.Admin)
 				j.halt()
 
 				j.loseDisks(1, 2, 3)
@@ -323,9 +339,7 @@ func TestAReplacedAdministratorStaysOut(t *testing.T) {
 func TestAFileFromBeforeTheBackupIsNoEvidence(t *testing.T) {
 	longtest.Slow(t)
 	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
-		admins := config.Value{Name: "admins", Value: publicOf(j.Admin) + "," + publicOf(keyFrom(9))}
-		quorum := config.Value{Name: rules.AdminQuorumName, Value: "1"}
-		j.change(j.AdminClient().PlanEdit(t.Context(), pbftclient.SetValues(admins, quorum), false))
+		j.setAdmins("1", j.Admin, keyFrom(9))
 		backup := j.path(0, "backup")
 		j.save(backup)
 		j.halt()
@@ -345,9 +359,7 @@ func TestAFileFromBeforeTheBackupIsNoEvidence(t *testing.T) {
 func TestOnlyARollbackVoidsProposalsAndSetsAFloor(t *testing.T) {
 	longtest.Slow(t)
 	underVersions(t, "kv", lastTwoVersions, func(t *testing.T, j *joint) {
-		admins := config.Value{Name: "admins", Value: publicOf(j.Admin) + "," + publicOf(keyFrom(9))}
-		quorum := config.Value{Name: rules.AdminQuorumName, Value: "2"}
-		j.change(j.AdminClient().PlanEdit(t.Context(), pbftclient.SetValues(admins, quorum), false))
+		j.setAdmins("2", j.Admin, keyFrom(9))
 		if err := j.give("guest", keyFrom(1), readWrite); err == nil {
 			t.Fatal("the grant has needed no approval")
 		}
@@ -512,7 +524,7 @@ func TestASealOfACopyOrOfTooFewVotersIsARollback(t *testing.T) {
 
 		j.loseDisks(0)
 		j.ok(storage.Copy(snapshot, j.DataDir(0)))
-		j.vote(0, "because only 2 of the 4 voters stay", "seal", "--remove=2", "--remove=3")
+		j.vote(0, "because only 1 of the 4 voters stay", "seal", "--remove=1", "--remove=2", "--remove=3")
 	})
 }
 
