@@ -1,8 +1,8 @@
 package main
 
 const (
-	commandsPackage = "internal/cmd/pbft"
-	datedFile       = "internal/history/feed/dated.go"
+	entrancesPackage = "internal/cmd/pbft"
+	datesFile        = "internal/history/feed/dated.go"
 
 	cannotSkip      = "TestAFollowerCannotSkipTheEntriesAfterARollback"
 	notRefused      = `want "refused"`
@@ -14,23 +14,23 @@ func init() { mutations = append(mutations, positionMutations...) }
 
 // positionMutations break the rules by which positions and fencing numbers outlast a rollback.
 var positionMutations = []mutation{
-	{id: "ps1", what: "the Go client does not date a plain position", pkg: commandsPackage,
+	{id: "ps1", what: "the Go client does not date a plain position", pkg: entrancesPackage,
 		scenario: cannotSkip, says: notRefused, patches: []patch{
 			{clientPackage + "/follow.go", "return cursor.Checked(), nil", "return cursor, nil"},
 		}},
-	{id: "ps2", what: "a gateway does not date a plain position", pkg: commandsPackage,
+	{id: "ps2", what: "a gateway does not date a plain position", pkg: entrancesPackage,
 		scenario: cannotSkip, says: notRefused, patches: []patch{
 			{"server/gateway/api_follow_start.go", "from = from.Checked()", "_ = from"},
 		}},
-	{id: "ps3", what: "the date of any rollback makes a position valid", pkg: commandsPackage,
+	{id: "ps3", what: "the date of any rollback makes a position valid", pkg: entrancesPackage,
 		scenario: "TestAFollowerContinuesAfterAGapUntilTheNextRollback", says: "exit", patches: []patch{
-			{datedFile, "c.Stamp.TimeUS == last.TimeUS", "c.Stamp.TimeUS != beforeAll"},
+			{datesFile, "c.Stamp.TimeUS == last.TimeUS", "c.Stamp.TimeUS != beforeAll"},
 		}},
 	{id: "ps4", what: "a gap gets the date of a rollback that came after it", pkg: "internal/history/feed",
 		scenario: "TestAGapDoesNotHideARollbackThatFollowsIt", says: "to be refused", patches: []patch{
 			{"internal/history/feed/hub_history.go", "if err == nil && m.term != f.located {", "if err == nil && m.term == 0 {"},
 		}},
-	{id: "ps5", what: "a lock does not count from the floor", pkg: commandsPackage,
+	{id: "ps5", what: "a lock does not count from the floor", pkg: entrancesPackage,
 		scenario: fencesDiffer, says: repeatedNumbers, patches: []patch{
 			{kvPackage + "/lock_terms.go", "FromFloor: true", "FromFloor: false"},
 		}},
