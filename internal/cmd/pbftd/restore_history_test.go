@@ -44,7 +44,7 @@ func TestRestoreDropsNoHistorySilently(t *testing.T) {
 			want string
 		}{
 			{[]string{full}, exitOK, ""},
-			{[]string{increment, "--history=false"}, exitOK, ""},
+			{[]string{increment, "--history=false"}, exitOK, "the receipts for all earlier requests are gone"},
 			{[]string{increment, "--base", full}, exitOK, "but history_keep is 1 MiB"},
 			{[]string{full, "--history", "false"}, exitUsage, "write --history=false"},
 			{[]string{full, "--base", full}, exitFailed, "does not build on " + full},

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 )
@@ -53,12 +54,14 @@ func TestARehearsedSealWritesNothing(t *testing.T) {
 func TestARehearsedRestoreWritesNothing(t *testing.T) {
 	t.Parallel()
 	o := restoreOfSample(t)
+	o.Rollback = time.Now()
 	with := func(restore func(RestoreOptions) (*Restored, error)) func() (*Sealed, error) {
 		return func() (*Sealed, error) {
 			done, err := restore(rewound(o))
 			if err != nil {
 				return nil, err
 			}
+			done.Replicas[0].outcome = nil // Each restore has its own.
 			return done.Replicas[0], nil
 		}
 	}

@@ -330,7 +330,7 @@ func (r *review) compareFile(file *config.Config) {
 		return
 	}
 
-	old := slices.Collect(maps.Values(rules.ValuesOf(r.past.settings)))
+	old := r.past.admins()
 	for _, key := range rules.Without(r.Config.Admins, file.Admins) {
 		if slices.Contains(old, key) {
 			r.addAdmin(key, file.Admins, rules.ParseOwners(file.Organisations), file.File)
@@ -351,6 +351,9 @@ func (r *review) isOlder(file *config.Config) bool {
 	var p powers
 	wasOnce := false
 	former := map[string]bool{}
+	for _, key := range r.past.formerAdmins {
+		former[key] = true
+	}
 	for _, a := range r.past.acts {
 		p.apply(a)
 		wasOnce = wasOnce || slices.Equal(p.admins, slices.Sorted(slices.Values(file.Admins)))
@@ -361,6 +364,6 @@ func (r *review) isOlder(file *config.Config) bool {
 
 	// A file that has been updated may have returned to an earlier list, because an administrator came and went.
 	untouched := file.ClusterState != config.Existing
-	isWithdrawn := func(key string) bool { return former[key] && !slices.Contains(p.admins, key) }
+	isWithdrawn := func(key string) bool { return former[key] && !slices.Contains(r.past.admins(), key) }
 	return (untouched && wasOnce) || slices.ContainsFunc(file.Admins, isWithdrawn)
 }

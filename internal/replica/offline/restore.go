@@ -301,6 +301,10 @@ func (f *founder) writeState(
 
 	settings := config.EncodeValues(in.Header.Latest())
 	before := pastOf(e, in.Header.Cluster, settings)
+	for _, file := range o.Evidence.Files {
+		isOther := func(key string) bool { return !in.Header.Withdrawn(key) }
+		before.formerAdmins = append(before.formerAdmins, slices.DeleteFunc(slices.Clone(file.Admins), isOther)...)
+	}
 	e.RecordRestore(in.Header.Cluster, settings)
 	if done.outcome, err = rollBack(e, before, f.cfg, o.Rollback, o.Bar); err != nil {
 		return err

@@ -3,6 +3,7 @@ package offline
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
@@ -11,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rollback"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -108,6 +110,19 @@ type past struct {
 	last     uint64 // last is its last batch.
 	acts     []request.Act
 	rollback rollback.Record
+
+	// formerAdmins holds keys that the administrators have had at some time. Rules without a trail leave no other trace.
+	formerAdmins []string
+}
+
+// admins returns the state's administrators.
+func (p past) admins() (keys []string) {
+	for name, value := range rules.ValuesOf(p.settings) {
+		if strings.HasPrefix(name, "admins[") {
+			keys = append(keys, value)
+		}
+	}
+	return keys
 }
 
 // pastOf describes the state of an engine, which must not have recorded the recovery yet.

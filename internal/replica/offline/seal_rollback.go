@@ -25,6 +25,7 @@ func (f *finisher) recordSeal() (err error) {
 	}
 
 	before := pastOf(f.engine, f.old.Cluster, f.settings)
+	before.formerAdmins = f.old.Config.Admins
 	f.engine.RecordSeal(config.EncodeValues(o.Config.Agreed()))
 	if f.report.outcome, err = rollBack(f.engine, before, o.Config, at, o.Bar); err != nil {
 		return err
