@@ -121,9 +121,8 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 const feedTimeLayout = "2006-01-02T15:04:05.000000Z"
 
 func appendFeedLine(b []byte, kind feed.Kind, e *feed.Entry) []byte {
-	b = fmt.Appendf(b, `{"position":"%v","next":"%v","resume":"%v","time":"`, e.Position, e.Next(), e.Resume())
-	b = time.UnixMicro(e.TimeUS).UTC().AppendFormat(b, feedTimeLayout)
-	b = append(b, '"')
+	b = fmt.Appendf(b, `{"position":"%v","next":"%v","resume":"%v"`, e.Position, e.Next(), e.Resume())
+	b = AppendTimeField(b, e.TimeUS)
 
 	if kind == feed.Changes {
 		b = AppendChangeFields(append(b, ','), e.Topic == feed.Put, e.Op, e.Value)
@@ -133,11 +132,9 @@ func appendFeedLine(b []byte, kind feed.Kind, e *feed.Entry) []byte {
 	valueName := "result"
 	if kind == feed.Events {
 		valueName = "data"
-		b = append(b, `,"topic":`...)
-		b = appendASCII(b, e.Topic)
+		b = AppendTextField(b, "topic", e.Topic)
 	} else {
-		b = append(b, `,"client":`...)
-		b = appendASCII(b, e.Client)
+		b = AppendTextField(b, "client", e.Client)
 		b = append(b, `,"number":`...)
 		b = strconv.AppendUint(b, e.Number, 10)
 		b = appendBytesFields(b, "op", e.Op)
@@ -154,6 +151,18 @@ func appendFeedLine(b []byte, kind feed.Kind, e *feed.Entry) []byte {
 	return append(b, "}\n"...)
 }
 
+// AppendTimeField appends a comma, and the JSON field "time".
+func AppendTimeField(b []byte, timeUS int64) []byte {
+	b = time.UnixMicro(timeUS).UTC().AppendFormat(append(b, `,"time":"`...), feedTimeLayout)
+	return append(b, '"')
+}
+
+// AppendTextField appends a comma, and a JSON field whose value is text.
+func AppendTextField(b []byte, name, text string) []byte {
+	b = append(append(append(b, `,"`...), name...), `":`...)
+	return appendASCII(b, text)
+}
+
 // AppendChangeFields appends the JSON fields that describe a put or a delete.
 func AppendChangeFields(b []byte, put bool, key, value []byte) []byte {
 	if !put {
@@ -167,8 +176,7 @@ func AppendChangeFields(b []byte, put bool, key, value []byte) []byte {
 // not UTF-8. The field <name>_base64 is always present.
 func appendBytesFields(b []byte, name string, data []byte) []byte {
 	if utf8.Valid(data) {
-		b = fmt.Appendf(b, `,"%s":`, name)
-		b = appendASCII(b, string(data))
+		b = AppendTextField(b, name, string(data))
 	}
 
 	b = fmt.Appendf(b, `,"%s_base64":"`, name)

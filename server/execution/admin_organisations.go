@@ -104,26 +104,11 @@ func (e *Engine) settleClients(before []byte, leaves string, act request.Act, n 
 // leave, and the new organisation for the clients of each name that changes hands.
 func (e *Engine) followOrganisations(before, after []byte) (leaving []string, renamed map[string]string) {
 	versions := rules.VersionsOf(before)
-	newlyHeld := rules.NewlyHeld(before, after)
-
 	runsPrograms := rules.RunsPrograms(rules.ValuesOf(before)["state_machine"], versions.Rules)
 	if runsPrograms && versions.App >= deployment.OrganisationIDsSince {
-		deployment.OrganisationIDs{Store: e.store}.Follow(rules.Successors(before, after), newlyHeld)
+		deployment.OrganisationIDs{Store: e.store}.Follow(rules.Successors(before, after), rules.NewlyHeld(before, after))
 	}
-
-	// If the previous settings merely omitted the names, the clients return to their organisations.
-	leaving, renamed = rules.Departures(before, after)
-	if versions.Rules < rules.HandoversSince || len(rules.OwnersOf(before)) == 0 {
-		return leaving, renamed
-	}
-
-	// Clients that an earlier holder of a name has left behind must not pass to the next.
-	for _, name := range newlyHeld {
-		if renamed[name] == "" {
-			renamed[name] = rules.Nobody
-		}
-	}
-	return leaving, renamed
+	return rules.Reassignments(before, after)
 }
 
 // reassignClients revokes the clients of the organisations that are leaving, and moves those of the renamed ones. It

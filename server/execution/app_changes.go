@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/register"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -38,6 +39,7 @@ type changeLog struct {
 	written int // the size of the keys and values that it has written, if its changes are stored
 	past    recentPast
 	readers readerDates
+	owners  register.PastOwners
 }
 
 // A version is the content of a key at some point.
@@ -67,7 +69,8 @@ func newChangeLog(sm statemachine.StateMachine) (c changeLog) {
 // storesChanges reports whether the history keeps the changes of the next batch. They cover all keys, not just the
 // indexed ones, so that servers whose prefixes differ during an upgrade never agree on a list that is incomplete.
 func (e *Engine) storesChanges() bool {
-	return len(e.changes.prefixes) > 0 && !e.changes.derived && e.cfg.RulesVersion >= rules.ChangesSince
+	certified := e.changes.derived || e.recordsWrites()
+	return len(e.changes.prefixes) > 0 && !certified && e.cfg.RulesVersion >= rules.ChangesSince
 }
 
 // beginChanges prepares for the writes of batch n.

@@ -208,6 +208,7 @@ func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry
 	}
 
 	e.openTrail()
+	e.openWrites()
 	e.retireLeaver(exec)
 
 	// Rights are checked before any request runs, so a grant or a revocation does not affect which groups of its own

@@ -6,9 +6,9 @@ import (
 
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // maxPageRead limits the bytes of bodies and outputs that are read for one page, however few entries they yield. A
@@ -28,8 +28,9 @@ func PageUpTo(e *Engine, kind feed.Kind, from feed.Position, last uint64) (feed.
 		return feed.Page{}, false
 	}
 
+	builder := newPageBuilder(e, kind, from)
+	last = min(last, builder.last)
 	end := feed.Position{Batch: last + 1}
-	builder := pageBuilder{Page: feed.Page{From: from, Next: from}, engine: e, kind: kind}
 	for x := range e.batchesIn(from.Batch, last, builder.needsBodies()) {
 		// A page never reaches across missing batches, or the follower would not notice that it had lost entries.
 		if x.Header.N != builder.Next.Batch {
@@ -58,13 +59,22 @@ type pageBuilder struct {
 	kind   feed.Kind
 	visit  func(key []byte) // visit, if it is set, gets the key or the topic of each entry, in place of the page.
 
+	source writeSource // source is where the history has the writes of the page's batches.
+	last   uint64      // last is the last batch with that source.
+
 	batch feed.Stamp // batch is the stamp of the batch that is being added.
 	bytes int        // bytes is the total size of the page's entries.
 	read  int        // read is the total size of the bodies and outputs that have been read for the page.
 }
 
+func newPageBuilder(e *Engine, kind feed.Kind, from feed.Position) *pageBuilder {
+	b := &pageBuilder{Page: feed.Page{From: from, Next: from}, engine: e, kind: kind}
+	b.source, b.last = e.sourceOf(from.Batch)
+	return b
+}
+
 func (b *pageBuilder) needsBodies() bool {
-	return b.kind == feed.Log || (b.kind == feed.Changes && b.engine.changes.derived)
+	return b.kind == feed.Log || (b.kind == feed.Changes && b.source == kvLog)
 }
 
 // add adds the entries of the batch at b.Next. It reports false if the page is complete.
@@ -96,14 +106,11 @@ func (b *pageBuilder) addOutputs(batch *LogEntry) bool {
 		return b.addOperations(batch, &results)
 	case b.kind == feed.Events:
 		return b.admits(events.Failed) && b.addEvents(batch, &events)
-	case b.needsBodies():
-		// Only the events say which keys have expired.
-		lacksExpiries := events.Failed && b.engine.cfg.RulesVersion >= rules.KVAtomicSince
-		if results.Failed || lacksExpiries {
-			return b.admits(true)
-		}
-		changes, known := deriveChanges(batch, &events, &results)
-		return b.admits(!known) && b.addDerivedChanges(batch, changes)
+	case b.source != uncertified:
+		// If the writes are not known, the batch becomes a gap, after which a mirror starts afresh instead of going wrong.
+		var changes []kvop.Change
+		known := b.engine.visitWrites(b.source, batch, outputs, func(w *write) { changes = append(changes, w.Change) })
+		return b.admits(!known) && (!known || b.addDerivedChanges(batch, changes))
 	default:
 		changes, known := changesOf(outputs)
 		return b.admits(!known) && b.addChanges(batch, changes)
@@ -121,13 +128,21 @@ func (b *pageBuilder) admits(missing bool) bool {
 }
 
 func (b *pageBuilder) addEvents(batch *LogEntry, events *archive.Values) bool {
-	for index := uint32(0); len(events.Rest) > 0; index++ {
-		entry := feed.Entry{Position: feed.Position{Batch: batch.Header.N, Index: index}}
-		entry.Topic = string(events.Bytes())
+	for position := (feed.Position{Batch: batch.Header.N}); len(events.Rest) > 0; {
+		entry := feed.Entry{Position: position}
+		topic := events.Bytes()
 		entry.Value, entry.Size, entry.Digest = events.Value()
+
+		// The records of writes do not even take up positions, which would show how many there are.
+		if b.source == programEvents && deployment.IsWrite(topic) {
+			continue
+		}
+
+		entry.Topic = string(topic)
 		if !b.addEntry(&entry) {
 			return false
 		}
+		position.Index++
 	}
 	return true
 }
@@ -156,25 +171,6 @@ func (b *pageBuilder) addOperations(batch *LogEntry, results *archive.Values) bo
 		}
 	}
 	return true
-}
-
-// deriveChanges returns the changes of kv: first the expiries, and then what the operations have written. If the writes
-// of an operation are not known, the batch becomes a gap, after which a mirror starts afresh instead of going wrong.
-func deriveChanges(batch *LogEntry, events, results *archive.Values) (changes []kvop.Change, known bool) {
-	for len(events.Rest) > 0 {
-		topic := events.Bytes()
-		key, _, _ := events.Value()
-		if string(topic) == kvop.ExpiredTopic {
-			changes = append(changes, kvop.Change{Verb: kvop.Delete, Key: key})
-		}
-	}
-
-	for entry := range operationsOf(batch, results) {
-		if changes, known = kvop.AppendChanges(changes, entry.Op, entry.Value); !known {
-			return nil, false
-		}
-	}
-	return changes, true
 }
 
 func (b *pageBuilder) addDerivedChanges(batch *LogEntry, changes []kvop.Change) bool {

@@ -11,7 +11,8 @@ import (
 // era. It reports false if those entries are not known.
 func VisitLabels(e *Engine, kind feed.Kind, n uint64, visit func(label []byte)) (feed.Era, bool) {
 	from := feed.Position{Batch: n}
-	builder := pageBuilder{Page: feed.Page{From: from, Next: from}, engine: e, kind: kind, visit: visit}
+	builder := newPageBuilder(e, kind, from)
+	builder.visit = visit
 	for x := range e.batchesIn(n, n, builder.needsBodies()) {
 		builder.add(x)
 	}

@@ -21,7 +21,7 @@ func CheckChanges(e *Engine) error {
 	switch {
 	case len(e.changes.prefixes) == 0:
 		return errNoIndex
-	case !e.changes.derived && !e.storesChanges():
+	case !e.changes.derived && e.cfg.RulesVersion < rules.ChangesSince:
 		return fmt.Errorf("mirroring this application needs rules_version %d, but the cluster has %d: see docs/upgrade.md",
 			rules.ChangesSince, e.cfg.RulesVersion)
 	}

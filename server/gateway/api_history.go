@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // historyWait is how long a call of ReadHistory may go without sending anything.
@@ -26,14 +27,18 @@ func (a api) ReadHistory(
 		return err
 	}
 
+	reader := a.historyReader(ctx)
 	late := time.NewTimer(historyWait)
 	defer late.Stop()
 
 	// The sender needs a goroutine of its own, because only returning from this method can interrupt Send.
 	ended := make(chan error, 1)
 	a.streams.Go(func() {
-		ended <- a.backend.ReadHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), func(part []byte) error {
+		ended <- a.backend.ReadHistory(ctx, reader, in.GetFirst(), in.GetLast(), func(part []byte) error {
 			if err := a.mayNow(ctx, request.RightHistory); err != nil {
+				return err
+			}
+			if err := a.maySeeWritesNow(ctx); err != nil && reader.SeesWrites {
 				return err
 			}
 			late.Reset(historyWait)
@@ -67,9 +72,13 @@ func (a api) AttestHistory(
 	}
 
 	return answer(ctx, func(ctx context.Context) (*pbftv1.AttestHistoryResponse, error) {
-		b, err := a.backend.AttestHistory(ctx, turnOwner(ctx, ""), in.GetFirst(), in.GetLast(), crypto.Digest(in.GetState()))
+		b, err := a.backend.AttestHistory(ctx, a.historyReader(ctx), in.GetFirst(), in.GetLast(), crypto.Digest(in.GetState()))
 		return &pbftv1.AttestHistoryResponse{Attestation: b}, err
 	})
+}
+
+func (a api) historyReader(ctx context.Context) backend.Reader {
+	return backend.Reader{Name: turnOwner(ctx, ""), SeesWrites: a.maySeeWritesNow(ctx) == nil}
 }
 
 func (a api) mayReadRange(ctx context.Context, first, last uint64) error {
@@ -80,10 +89,10 @@ func (a api) mayReadRange(ctx context.Context, first, last uint64) error {
 	return err
 }
 
-func (adapter) ReadHistory(context.Context, string, uint64, uint64, func([]byte) error) error {
+func (adapter) ReadHistory(context.Context, backend.Reader, uint64, uint64, func([]byte) error) error {
 	return errNoReplica
 }
 
-func (adapter) AttestHistory(context.Context, string, uint64, uint64, crypto.Digest) ([]byte, error) {
+func (adapter) AttestHistory(context.Context, backend.Reader, uint64, uint64, crypto.Digest) ([]byte, error) {
 	return nil, errNoReplica
 }

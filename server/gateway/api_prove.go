@@ -136,6 +136,8 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 			return invalid("op", "%v", err)
 		}
 		return s.may(ctx, anyRight)
+	case pbftv1.Subject_SUBJECT_WRITES:
+		return s.mayAskWrites(ctx, in)
 	case pbftv1.Subject_SUBJECT_GROUP:
 		return invalid("subject", "SUBJECT_GROUP is answered only to whoever sends the group: post it to /v1/submit_group")
 	default:
@@ -202,6 +204,9 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 		raced := errors.Is(err, errNoAgreement)
 		if racesWithWrites(&question) {
 			question.Batch = race.next(ctx, s.backend, raced, draft)
+		}
+		if raced {
+			pinGap(&question, draft)
 		}
 
 		switch {

@@ -79,6 +79,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 		"/v1/follow/events":    s.following.route(feed.Events),
 		"/v1/follow/changes":   s.following.route(feed.Changes),
 		"/v1/mirror":           s.mirrorRoute(),
+		"/v1/history":          s.historyRoute(),
 		"/v1/configuration":    get(map[string]uint64{"proofs_after": math.MaxUint64}),
 		"/v1/status":           get(nil),
 		"/v1/log":              get(map[string]uint64{"from": math.MaxUint64, "limit": math.MaxUint32}),

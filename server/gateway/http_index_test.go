@@ -85,7 +85,7 @@ func TestEveryParameterOfOpenAPIIsAccepted(t *testing.T) {
 	for path, methods := range document.Paths {
 		url := strings.NewReplacer("{client}", "me", "{number}", "1").Replace(path)
 		method := http.MethodGet
-		if strings.HasPrefix(path, "/v1/follow/") || path == "/v1/mirror" { // A feed would never end.
+		if strings.HasPrefix(path, "/v1/follow/") || path == "/v1/mirror" || path == "/v1/history" { // These stream.
 			method = http.MethodHead
 		}
 
@@ -104,6 +104,10 @@ func TestEveryParameterOfOpenAPIIsAccepted(t *testing.T) {
 				value = strings.Repeat("0", 64)
 			case param.Name == "from" && path == "/v1/mirror":
 				value = "1.0_0123456789abcdef_0123456789abcdef"
+			}
+
+			if path == "/v1/history" && param.Name != "key" {
+				value += "&key=k"
 			}
 
 			tried++

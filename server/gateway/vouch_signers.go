@@ -45,7 +45,8 @@ func (g *signing) rankingFor(q *message.FetchSignature) *signerRanking {
 	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_OUTCOME,
 		subject == pbftv1.Subject_SUBJECT_GROUP:
 		return g.writeSigners
-	case subject == pbftv1.Subject_SUBJECT_STATE, signedanswer.Feeds[subject] != 0 && q.Batch > 0:
+	case subject == pbftv1.Subject_SUBJECT_STATE, subject == pbftv1.Subject_SUBJECT_WRITES,
+		signedanswer.Feeds[subject] != 0 && q.Batch > 0:
 		return g.pageSigners
 	}
 	return nil

@@ -48,6 +48,8 @@ type executor struct {
 	finder  *receiptsearch.Finder // finder searches the history for old requests.
 	history historyTurns
 
+	searches writeSearches
+
 	lastBatch atomic.Int64   // lastBatch is the clock's reading when the latest batch began.
 	upkeep    cputime.Budget // upkeep pays for the engine's own work, such as computing a checkpoint's digest.
 
@@ -80,6 +82,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 
 	e.MeasureCosts(x.clock)
 	x.finder = receiptsearch.NewFinder(x.useHistory, x.busyUntil)
+	x.searches.steps = cputime.NewScheduler(cputime.Limits{Share: writeSearchShare, WantedUntil: x.busyUntil})
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}

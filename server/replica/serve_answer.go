@@ -39,6 +39,10 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 		// These statements stay true, so they need no floor.
 		read.From.N = 0
 		read.At = question.Batch
+	case subject == pbftv1.Subject_SUBJECT_WRITES:
+		// The search may end with a batch that has not been executed yet. A malformed op is refused later.
+		query, _ := signedanswer.ParseWritesQuery(question.Op)
+		read.At = query.Last
 	case question.Index > 0:
 		// The page must end inside this batch.
 		read.At = question.Batch
@@ -76,6 +80,10 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 		}
 		if subject == pbftv1.Subject_SUBJECT_OUTCOME {
 			b.draftOutcome(asker, draft, question, done)
+			return
+		}
+		if subject == pbftv1.Subject_SUBJECT_WRITES {
+			b.draftWrites(asker, draft, question, done)
 			return
 		}
 		draft.Err = b.fillDraft(draft, question, read)

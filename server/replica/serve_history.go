@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/execution"
 )
@@ -53,7 +54,7 @@ func (b served) serveHistory(ctx context.Context, caller string, span *archive.R
 
 // scanHistory passes about partBytes of the records at the start of rest to use, and advances rest beyond them.
 func (b served) scanHistory(
-	ctx context.Context, caller string, rest *archive.Range, bodies bool, use func(*archive.Record),
+	ctx context.Context, caller backend.Reader, rest *archive.Range, bodies bool, use func(*archive.Record),
 ) error {
 	type answer struct {
 		records []*archive.Record
@@ -62,7 +63,7 @@ func (b served) scanHistory(
 	}
 
 	span := *rest
-	return b.exec.history.steps.Do(ctx, caller, func() (time.Duration, error) {
+	return b.exec.history.steps.Do(ctx, caller.Name, func() (time.Duration, error) {
 		// The query is the replica's own. The caller must not escape the charge by cancelling its call, nor keep the
 		// other readers waiting while its name rests.
 		a, err := askExecutor(context.Background(), b.exec, func(e *execution.Engine) answer {
@@ -70,8 +71,11 @@ func (b served) scanHistory(
 			began := time.Now()
 			size := 0
 			for r := range e.Records(span.First, span.Last, bodies) {
-				a.records = append(a.records, r)
 				size += weight(r)
+				if !caller.SeesWrites {
+					execution.HideWrites(e, r)
+				}
+				a.records = append(a.records, r)
 				if size >= partBytes {
 					a.last = r.Header.N
 					break
@@ -95,9 +99,11 @@ func (b served) scanHistory(
 func weight(r *archive.Record) int { return 256 + r.Size() }
 
 // ReadHistory implements backend.Archive.
-func (b served) ReadHistory(ctx context.Context, caller string, first, last uint64, send func([]byte) error) error {
+func (b served) ReadHistory(
+	ctx context.Context, caller backend.Reader, first, last uint64, send func([]byte) error,
+) error {
 	rest := archive.Range{First: first, Last: last}
-	return b.serveHistory(ctx, caller, &rest, func() error {
+	return b.serveHistory(ctx, caller.Name, &rest, func() error {
 		for sent := 0; sent < readBytes && rest.First <= rest.Last; {
 			var buf []byte
 			add := func(r *archive.Record) { buf = r.Append(buf, b.cluster) }
@@ -118,7 +124,7 @@ func (b served) ReadHistory(ctx context.Context, caller string, first, last uint
 
 // AttestHistory implements backend.Archive.
 func (b served) AttestHistory(
-	ctx context.Context, caller string, first, last uint64, state crypto.Digest,
+	ctx context.Context, caller backend.Reader, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {
 	rest := archive.Range{First: first, Last: last}
 	attestation := archive.Attestation{Replica: b.o.Index, Range: rest}
@@ -128,7 +134,7 @@ func (b served) AttestHistory(
 		hashed += weight(r)
 	}
 
-	err := b.serveHistory(ctx, caller, &rest, func() (err error) {
+	err := b.serveHistory(ctx, caller.Name, &rest, func() (err error) {
 		for err == nil && hashed < attestBytes && len(attestation.Held) < archive.MaxAttested && rest.First <= rest.Last {
 			err = b.scanHistory(ctx, caller, &rest, false, add)
 		}

@@ -54,19 +54,13 @@ func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSigna
 	ctx, cancel := context.WithTimeout(context.Background(), outcomeSearch)
 	defer cancel()
 
-	// A peer could invent callers in order to get more turns, so all its questions share one name.
-	caller := q.Caller
-	if asker != b.o.Index {
-		caller = fmt.Sprint("/replica ", asker)
-	}
-
 	query := signedanswer.ParseOutcomeQuery(q.Op)
 	since, err := b.safeSince(ctx, query.Since)
 	if err != nil {
 		return fmt.Errorf("it has not finished reading its audit trail: %w", err)
 	}
 
-	found, err := b.exec.finder.Search(ctx, caller, receiptsearch.Query{
+	found, err := b.exec.finder.Search(ctx, b.searcherName(asker, q), receiptsearch.Query{
 		Client: query.Client,
 		Number: query.Number,
 		In:     archive.Span(min(since, d.N)+1, d.N),
@@ -92,13 +86,30 @@ func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSigna
 	return nil
 }
 
+// searcherName returns the name in whose turns the history is searched for a question. A peer could invent callers in
+// order to get more turns, so all its questions share one name.
+func (b served) searcherName(asker int, q *message.FetchSignature) string {
+	if asker != b.o.Index {
+		return fmt.Sprint("/replica ", asker)
+	}
+	return q.Caller
+}
+
 // checkRefilled returns an error if the replica is about to fetch any of the given batches from its peers. OUT_OF_RANGE
 // is final, so it must not be the answer while the history is only incomplete for the moment.
 func (x *executor) checkRefilled(ctx context.Context, batches archive.Ranges) error {
 	// A search may use up its time and still reach a finding.
 	h, err := askExecutor(context.WithoutCancel(ctx), x, (*execution.Engine).HistoryStatus)
-	if err != nil || h == nil {
+	if err != nil {
 		return err
+	}
+	return awaitsRefill(h, batches)
+}
+
+// awaitsRefill is like checkRefilled, given the status of the history, which may be nil.
+func awaitsRefill(h *execution.HistoryStatus, batches archive.Ranges) error {
+	if h == nil {
+		return nil
 	}
 
 	coming := batches.Intersect(h.Missing).Minus(h.Held[archive.Batch]).Minus(h.Unconfirmed)

@@ -38,6 +38,8 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 		Signs:   true,
 		Mirrors: true,
 		Dates:   true,
+
+		Searches: true,
 	}
 
 	for _, v := range o.Config.Agreed() {
@@ -171,6 +173,7 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	if d == t.digest {
 		t.mismatch.agrees(from)
 		t.peers[from].rebuilds.Store(h.GetRebuilds())
+		t.peers[from].searches.Store(h.GetSearches())
 		return nil
 	}
 

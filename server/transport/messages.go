@@ -353,7 +353,7 @@ func voucher(c *protobuf.Coder, m *message.Voucher) {
 func fetchSignature(c *protobuf.Coder, m *message.FetchSignature) {
 	protobuf.Int(c, 1, &m.ID)
 	protobuf.Range(c, 2, "subject", &m.Subject,
-		int32(pbftv1.Subject_SUBJECT_READ), int32(pbftv1.Subject_SUBJECT_DATED_RECEIPT))
+		int32(pbftv1.Subject_SUBJECT_READ), int32(pbftv1.Subject_SUBJECT_WRITES))
 	c.Bytes(3, &m.Op)
 	c.Limit("op", len(m.Op), message.MaxReadBytes)
 	protobuf.Int(c, 4, &m.Number)

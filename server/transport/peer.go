@@ -69,6 +69,7 @@ type peer struct {
 	work    *rate.Limiter // limits the rate at which the peer's signatures are verified
 
 	rebuilds atomic.Bool                       // whether the peer's latest valid hello asked for abridged view changes
+	searches atomic.Bool                       // whether that hello said that the peer knows SUBJECT_WRITES
 	wholes   [wholesKept]atomic.Pointer[entry] // the view changes that the peer may still ask for, by view
 
 	// relaysPaused is the time, in Unix nanoseconds, until which the peer's relays are dropped unread.

@@ -21,6 +21,13 @@ func (t *Transport) checkRelease(h *pbftv1.Hello) error {
 	return tooOldError{old: message.ReplicaID(h.GetIndex()), own: t.self}
 }
 
+// understands reports whether a message can be sent to the peer. The previous release would take a question with a
+// subject that it lacks for a fault.
+func (p *peer) understands(m message.Message) bool {
+	q, isQuestion := m.(*message.FetchSignature)
+	return !isQuestion || pbftv1.Subject(q.Subject) != pbftv1.Subject_SUBJECT_WRITES || p.searches.Load()
+}
+
 // A tooOldError appears in the logs of both replicas, so its text names them instead of saying "this one".
 type tooOldError struct{ old, own message.ReplicaID }
 

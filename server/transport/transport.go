@@ -310,7 +310,7 @@ func (t *Transport) send(m message.Message, to ...*peer) {
 	var ready message.Message
 	var size int
 	for _, p := range to {
-		if p == nil || p.link.Load() == nil || t.simulatesLoss() {
+		if p == nil || p.link.Load() == nil || !p.understands(m) || t.simulatesLoss() {
 			continue
 		}
 

@@ -55,6 +55,9 @@ const (
 	Subject_SUBJECT_GROUP Subject = 12
 	// Like SUBJECT_RECEIPT, but the response is an answer that also proves when the request was executed.
 	Subject_SUBJECT_DATED_RECEIPT Subject = 13
+	// A page of the changes of one key, with their authors. op is a position, the last batch to search and the key,
+	// with a space between them.
+	Subject_SUBJECT_WRITES Subject = 14
 )
 
 // Enum value maps for Subject.
@@ -74,6 +77,7 @@ var (
 		11: "SUBJECT_POSITION",
 		12: "SUBJECT_GROUP",
 		13: "SUBJECT_DATED_RECEIPT",
+		14: "SUBJECT_WRITES",
 	}
 	Subject_value = map[string]int32{
 		"SUBJECT_UNSPECIFIED":   0,
@@ -90,6 +94,7 @@ var (
 		"SUBJECT_POSITION":      11,
 		"SUBJECT_GROUP":         12,
 		"SUBJECT_DATED_RECEIPT": 13,
+		"SUBJECT_WRITES":        14,
 	}
 )
 
@@ -602,7 +607,7 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
 	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature*\xab\x02\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature*\xbf\x02\n" +
 	"\aSubject\x12\x17\n" +
 	"\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSUBJECT_READ\x10\x01\x12\x13\n" +
@@ -618,7 +623,8 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\x12\x14\n" +
 	"\x10SUBJECT_POSITION\x10\v\x12\x11\n" +
 	"\rSUBJECT_GROUP\x10\f\x12\x19\n" +
-	"\x15SUBJECT_DATED_RECEIPT\x10\rB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\x15SUBJECT_DATED_RECEIPT\x10\r\x12\x12\n" +
+	"\x0eSUBJECT_WRITES\x10\x0eB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_answer_proto_rawDescOnce sync.Once

@@ -33,6 +33,7 @@ const (
 	ClusterService_GetProgram_FullMethodName     = "/pbft.v1.ClusterService/GetProgram"
 	ClusterService_ReadText_FullMethodName       = "/pbft.v1.ClusterService/ReadText"
 	ClusterService_Mirror_FullMethodName         = "/pbft.v1.ClusterService/Mirror"
+	ClusterService_KeyHistory_FullMethodName     = "/pbft.v1.ClusterService/KeyHistory"
 	ClusterService_Found_FullMethodName          = "/pbft.v1.ClusterService/Found"
 )
 
@@ -63,7 +64,8 @@ type ClusterServiceClient interface {
 	// ListSpaces returns the key prefixes that have writers and quotas, with their usage.
 	ListSpaces(ctx context.Context, in *ListSpacesRequest, opts ...grpc.CallOption) (*ListSpacesResponse, error)
 	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
-	// must have them confirmed with AttestHistory.
+	// must have them confirmed with AttestHistory. Without the backup right, it gets neither the events
+	// nor the links of the batches that record a program's writes.
 	ReadHistory(ctx context.Context, in *ReadHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadHistoryResponse], error)
 	// AttestHistory signs a list of the digests of what this replica holds in a range of batches.
 	AttestHistory(ctx context.Context, in *AttestHistoryRequest, opts ...grpc.CallOption) (*AttestHistoryResponse, error)
@@ -87,6 +89,11 @@ type ClusterServiceClient interface {
 	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
 	// FAILED_PRECONDITION means that the application cannot be mirrored.
 	Mirror(ctx context.Context, in *MirrorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MirrorResponse], error)
+	// KeyHistory streams the changes of one entry with their authors, oldest first, and ends. A replica
+	// sends its own version, and "pbft serve" only what f+1 replicas confirm. The caller needs the history
+	// right, and for a program also the backup right. FAILED_PRECONDITION means that the cluster keeps no
+	// such history.
+	KeyHistory(ctx context.Context, in *KeyHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[KeyHistoryResponse], error)
 	// Found counts the caller's order to found the cluster. A replica without data obeys once
 	// admin_quorum administrators have given it since its start or, if clients have no keys, once its own
 	// key has. The caller must first make sure that no other replica has a history, as "pbft found" does.
@@ -240,6 +247,25 @@ func (c *clusterServiceClient) Mirror(ctx context.Context, in *MirrorRequest, op
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_MirrorClient = grpc.ServerStreamingClient[MirrorResponse]
 
+func (c *clusterServiceClient) KeyHistory(ctx context.Context, in *KeyHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[KeyHistoryResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[2], ClusterService_KeyHistory_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[KeyHistoryRequest, KeyHistoryResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_KeyHistoryClient = grpc.ServerStreamingClient[KeyHistoryResponse]
+
 func (c *clusterServiceClient) Found(ctx context.Context, in *FoundRequest, opts ...grpc.CallOption) (*FoundResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FoundResponse)
@@ -277,7 +303,8 @@ type ClusterServiceServer interface {
 	// ListSpaces returns the key prefixes that have writers and quotas, with their usage.
 	ListSpaces(context.Context, *ListSpacesRequest) (*ListSpacesResponse, error)
 	// ReadHistory sends executed batches, with their results and events, for a backup. The caller
-	// must have them confirmed with AttestHistory.
+	// must have them confirmed with AttestHistory. Without the backup right, it gets neither the events
+	// nor the links of the batches that record a program's writes.
 	ReadHistory(*ReadHistoryRequest, grpc.ServerStreamingServer[ReadHistoryResponse]) error
 	// AttestHistory signs a list of the digests of what this replica holds in a range of batches.
 	AttestHistory(context.Context, *AttestHistoryRequest) (*AttestHistoryResponse, error)
@@ -301,6 +328,11 @@ type ClusterServiceServer interface {
 	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
 	// FAILED_PRECONDITION means that the application cannot be mirrored.
 	Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error
+	// KeyHistory streams the changes of one entry with their authors, oldest first, and ends. A replica
+	// sends its own version, and "pbft serve" only what f+1 replicas confirm. The caller needs the history
+	// right, and for a program also the backup right. FAILED_PRECONDITION means that the cluster keeps no
+	// such history.
+	KeyHistory(*KeyHistoryRequest, grpc.ServerStreamingServer[KeyHistoryResponse]) error
 	// Found counts the caller's order to found the cluster. A replica without data obeys once
 	// admin_quorum administrators have given it since its start or, if clients have no keys, once its own
 	// key has. The caller must first make sure that no other replica has a history, as "pbft found" does.
@@ -351,6 +383,9 @@ func (UnimplementedClusterServiceServer) ReadText(context.Context, *ReadTextRequ
 }
 func (UnimplementedClusterServiceServer) Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error {
 	return status.Error(codes.Unimplemented, "method Mirror not implemented")
+}
+func (UnimplementedClusterServiceServer) KeyHistory(*KeyHistoryRequest, grpc.ServerStreamingServer[KeyHistoryResponse]) error {
+	return status.Error(codes.Unimplemented, "method KeyHistory not implemented")
 }
 func (UnimplementedClusterServiceServer) Found(context.Context, *FoundRequest) (*FoundResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Found not implemented")
@@ -578,6 +613,17 @@ func _ClusterService_Mirror_Handler(srv interface{}, stream grpc.ServerStream) e
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_MirrorServer = grpc.ServerStreamingServer[MirrorResponse]
 
+func _ClusterService_KeyHistory_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(KeyHistoryRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServiceServer).KeyHistory(m, &grpc.GenericServerStream[KeyHistoryRequest, KeyHistoryResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_KeyHistoryServer = grpc.ServerStreamingServer[KeyHistoryResponse]
+
 func _ClusterService_Found_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FoundRequest)
 	if err := dec(in); err != nil {
@@ -657,6 +703,11 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Mirror",
 			Handler:       _ClusterService_Mirror_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "KeyHistory",
+			Handler:       _ClusterService_KeyHistory_Handler,
 			ServerStreams: true,
 		},
 	},

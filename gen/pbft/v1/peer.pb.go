@@ -499,7 +499,9 @@ type Hello struct {
 	Dates bool `protobuf:"varint,14,opt,name=dates,proto3" json:"dates,omitempty"`
 	// Whether the sender started without data, is barred from founding the cluster, and has no proof
 	// of an epoch. Its settings then come from a file that may describe another epoch.
-	Provisional   bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	Provisional bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	// Whether the sender understands SUBJECT_WRITES. One that does not would take the question for a fault.
+	Searches      bool `protobuf:"varint,16,opt,name=searches,proto3" json:"searches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -635,6 +637,13 @@ func (x *Hello) GetDates() bool {
 func (x *Hello) GetProvisional() bool {
 	if x != nil {
 		return x.Provisional
+	}
+	return false
+}
+
+func (x *Hello) GetSearches() bool {
+	if x != nil {
+		return x.Searches
 	}
 	return false
 }
@@ -3669,7 +3678,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
 	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\x12\x1f\n" +
 	"\bunlinked\x18\x04 \x01(\x06H\x00R\bunlinked\x88\x01\x01B\v\n" +
-	"\t_unlinked\"\xb4\x03\n" +
+	"\t_unlinked\"\xd0\x03\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3688,7 +3697,8 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\brebuilds\x18\f \x01(\bR\brebuilds\x12\x18\n" +
 	"\amirrors\x18\r \x01(\bR\amirrors\x12\x14\n" +
 	"\x05dates\x18\x0e \x01(\bR\x05dates\x12 \n" +
-	"\vprovisional\x18\x0f \x01(\bR\vprovisional\"7\n" +
+	"\vprovisional\x18\x0f \x01(\bR\vprovisional\x12\x1a\n" +
+	"\bsearches\x18\x10 \x01(\bR\bsearches\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xef\x0e\n" +

@@ -42,6 +42,9 @@ func noticeTooOld() []grpc.DialOption {
 		if err != nil && (lacksMethod(method, err) || lacksSubject(in, err)) {
 			return ErrTooOld
 		}
+		if err != nil && cannotSearch(in, err) {
+			return errCannotSearch
+		}
 		return err
 	}
 
@@ -93,11 +96,25 @@ func lacksSubject(in any, err error) bool {
 	switch q.GetSubject() {
 	case pbftv1.Subject_SUBJECT_CHANGES, pbftv1.Subject_SUBJECT_STATE, pbftv1.Subject_SUBJECT_POSITION,
 		pbftv1.Subject_SUBJECT_DATED_RECEIPT:
-		s := status.Convert(err)
-		return s.Code() == codes.InvalidArgument && slices.ContainsFunc(s.Details(), blamesSubject)
+		return refusesSubject(err)
 	default:
 		return false
 	}
+}
+
+// errCannotSearch has the code of ErrTooOld, for the same reason.
+var errCannotSearch = status.Error(codes.Unimplemented,
+	"the replica's release cannot list the changes of a key, so it must be upgraded first (see docs/upgrade.md)")
+
+// cannotSearch reports whether a replica does not know SUBJECT_WRITES, which the previous release lacks.
+func cannotSearch(in any, err error) bool {
+	q, _ := in.(*pbftv1.ProveRequest)
+	return q.GetSubject() == pbftv1.Subject_SUBJECT_WRITES && refusesSubject(err)
+}
+
+func refusesSubject(err error) bool {
+	s := status.Convert(err)
+	return s.Code() == codes.InvalidArgument && slices.ContainsFunc(s.Details(), blamesSubject)
 }
 
 // blamesSubject reports whether a detail of a status says that the question's subject is invalid.

@@ -235,7 +235,8 @@ func (p *program) command() *cobra.Command {
 		p.withdrawCommand())
 	cli.Group(cmd, "Operating a cluster", p.foundCommand(), p.statusCommand(), p.uiCommand(),
 		p.handoverCommand(), p.accuseCommand(), p.backupCommand(), p.benchCommand())
-	cli.Group(cmd, "Auditing", p.auditCommand(), p.dumpCommand(), p.receiptCommand(), p.evidenceCommand(),
+	cli.Group(cmd, "Auditing", p.historyCommand(),
+		p.auditCommand(), p.dumpCommand(), p.receiptCommand(), p.evidenceCommand(),
 		p.verifyCommand())
 	cli.Group(cmd, "Proxies and etcd", p.serveCommand(), p.bumpCommand())
 	cmd.AddCommand(cli.VersionCommand(programName))

@@ -29,9 +29,11 @@ var Feeds = map[pbftv1.Subject]feed.Kind{
 	pbftv1.Subject_SUBJECT_CHANGES: feed.Changes,
 }
 
-// IsForMirrors reports whether a subject is one of the three that a mirror uses.
+// IsForMirrors reports whether a subject is one of the three that a mirror uses, or the writes of a key, which are read
+// in the same way.
 func IsForMirrors(s pbftv1.Subject) bool {
-	return s >= pbftv1.Subject_SUBJECT_CHANGES && s <= pbftv1.Subject_SUBJECT_POSITION
+	mirrors := s >= pbftv1.Subject_SUBJECT_CHANGES && s <= pbftv1.Subject_SUBJECT_POSITION
+	return mirrors || s == pbftv1.Subject_SUBJECT_WRITES
 }
 
 // QuestionDigest returns what the token for a question has in place of a replica's key.
@@ -138,7 +140,7 @@ func ValidSignatures(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbft
 	switch {
 	case !bytes.Equal(a.GetClusterId(), c[:]):
 		return nil, fmt.Errorf("it belongs to cluster %.64x, not to cluster %x", a.GetClusterId(), c[:])
-	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_DATED_RECEIPT,
+	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_WRITES,
 		a.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT,
 		len(a.GetNonce()) != NonceSize, len(a.GetVotersDigest()) != len(crypto.Digest{}),
 		len(a.GetSignatures()) > protocol.MaxReplicas:

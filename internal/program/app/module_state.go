@@ -38,13 +38,36 @@ func (c *call) put(args script.Args) script.Value {
 	if !c.overwriting(key).Put(key, value) {
 		c.check(statemachine.ErrFull)
 	}
+	c.record(deployment.PutTopic, key, value)
 	return script.None
 }
 
 func (c *call) delete(args script.Args) script.Value {
 	key := c.bytes("the key", args.String(0), maxKey, keptPrice)
-	c.overwriting(key).Delete(key)
+	st := c.overwriting(key)
+	if _, exists := st.Get(key); exists {
+		c.record(deployment.DeleteTopic, key, nil)
+	}
+	st.Delete(key)
 	return script.None
+}
+
+// record emits the event that says who has made a write. It costs no fuel, or raising the version of the rules could
+// make a call fail that used to succeed. The price of the write bounds its size.
+func (c *call) record(topic string, key, value []byte) {
+	st := c.view.(statemachine.State)
+	if statemachine.RulesVersionOf(st) < rules.ProgramWritesSince {
+		return
+	}
+
+	w := deployment.Write{Key: key, Value: value}
+	if c.op == nil {
+		w.Function = []byte(c.Function)
+	} else {
+		w.Client = []byte(c.op.Client)
+		w.Number = c.op.Number
+	}
+	statemachine.Emit(st, topic, w.Encode())
 }
 
 // overwriting is like writing, but also pays for the key's old value. The store copies that, and if the call fails, has

@@ -106,3 +106,21 @@ func NewlyHeld(before, after []byte) []string {
 		return successors[name] == name || name == Leaving
 	})
 }
+
+// Reassignments returns the organisations that leave, and the new organisation for the clients of each name that
+// changes hands.
+func Reassignments(before, after []byte) (leaving []string, renamed map[string]string) {
+	// If the previous settings merely omitted the names, the clients return to their organisations.
+	leaving, renamed = Departures(before, after)
+	if VersionsOf(before).Rules < HandoversSince || len(OwnersOf(before)) == 0 {
+		return leaving, renamed
+	}
+
+	// Clients that an earlier holder of a name has left behind must not pass to the next.
+	for _, name := range NewlyHeld(before, after) {
+		if renamed[name] == "" {
+			renamed[name] = Nobody
+		}
+	}
+	return leaving, renamed
+}

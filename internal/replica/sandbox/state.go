@@ -43,9 +43,11 @@ func (s *state) TimerIndexBytes() int { return merkle.TimerIndexBytes(s.Store) }
 // SpaceIndexBytes implements deployment.Host.
 func (s *state) SpaceIndexBytes(space int) int { return kvop.SpaceIndexBytes(s.Store, space) }
 
-// Emit implements statemachine.Emitter.
+// Emit implements statemachine.Emitter. It leaves out the records of writes, which no follower receives.
 func (s *state) Emit(topic string, data []byte) {
-	s.events = append(s.events, Event{Topic: topic, Data: string(data)})
+	if !deployment.IsWrite(topic) {
+		s.events = append(s.events, Event{Topic: topic, Data: string(data)})
+	}
 }
 
 // Atomically implements statemachine.Undoer. A call that fails loses its events along with its writes.

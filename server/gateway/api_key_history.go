@@ -1,0 +1,129 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/keyhistory"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// maySeeWritesNow returns nil if the caller may see who has written what. The right history shows all operations, and
+// thus all writes of kv. Those of a program are raw entries, which also need the right to mirror them.
+func (s *Server) maySeeWritesNow(ctx context.Context) error {
+	if err := s.mayNow(ctx, request.RightHistory); err != nil {
+		return err
+	}
+	if replica, ok := s.backend.(backend.Selector); ok && replica.RunsKV() {
+		return nil
+	}
+	return s.mayNow(ctx, request.RightBackup)
+}
+
+// maySeeWrites is like maySeeWritesNow, but catches up before it refuses.
+func (s *Server) maySeeWrites(ctx context.Context) error {
+	return s.recheckCaller(ctx, func() error { return s.maySeeWritesNow(ctx) })
+}
+
+// mayAskWrites is like mayAsk, for SUBJECT_WRITES.
+func (s *Server) mayAskWrites(ctx context.Context, in *pbftv1.ProveRequest) error {
+	if _, err := signedanswer.ParseWritesQuery(in.GetOp()); err != nil {
+		return invalid("op", "%v", err)
+	}
+	return s.maySeeWrites(ctx)
+}
+
+// pinGap has the next attempt at a question name the end of a draft's gap in the writes of a key, if it has one, so that
+// signers who lack more of the history can agree.
+func pinGap(q *message.FetchSignature, d *backend.Draft) {
+	if end, isGap := signedanswer.WritesGap(d.Answer); isGap {
+		q.Batch = end.Batch
+	}
+}
+
+// KeyHistory streams the changes of an entry.
+func (a api) KeyHistory(in *pbftv1.KeyHistoryRequest, out grpc.ServerStreamingServer[pbftv1.KeyHistoryResponse]) error {
+	r, err := a.historyRequest(out.Context(), in.GetKey(), in.GetFrom())
+	if err != nil {
+		return err
+	}
+
+	return a.following.serveGRPC(out.Context(), a.historyOutflow(r, func(items []keyhistory.Item) error {
+		response := &pbftv1.KeyHistoryResponse{}
+		for _, x := range items {
+			item := &pbftv1.HistoryItem{
+				Kind: pbftv1.HistoryItemKind(x.Kind), Resume: x.Resume.String(), TimeUs: x.TimeUS,
+				Client: x.Client, Number: x.Number, Organisation: x.Organisation, Cause: x.Cause, Value: x.Value,
+				First: x.First, Last: x.Last, Searched: x.Searched,
+			}
+			if x.Kind == keyhistory.Put || x.Kind == keyhistory.Delete {
+				item.Position = x.Position.String()
+			}
+			response.Items = append(response.Items, item)
+		}
+		return out.Send(response)
+	}))
+}
+
+// historyRoute returns the HTTP route of a key's history.
+func (s *Server) historyRoute() route {
+	params := map[string]uint64{"key": anyText, "from": anyText}
+	return route{method: http.MethodGet, params: params, stream: s.serveKeyHistory}
+}
+
+// serveKeyHistory streams the changes of an entry as one JSON object per line.
+func (s *Server) serveKeyHistory(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	if !query.Has("key") { // The empty key has a history too, which would pass for that of the one that was meant.
+		writeError(w, invalid("key", "is missing: name the entry, as in /v1/history?key=greeting"))
+		return
+	}
+	wanted, err := s.historyRequest(r.Context(), []byte(query.Get("key")), query.Get("from"))
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+
+	out := newLineWriter(w)
+	s.following.serveLines(out, r, s.historyOutflow(wanted, func(items []keyhistory.Item) error {
+		return out.write(keyhistory.AppendLines(nil, wanted.Key, items))
+	}))
+}
+
+// historyRequest checks a call's fields, and its caller's rights.
+func (s *Server) historyRequest(ctx context.Context, key []byte, from string) (keyhistory.Request, error) {
+	if err := signedanswer.CheckKey(key); err != nil {
+		return keyhistory.Request{}, invalid("key", "%v", err)
+	}
+	r, err := keyhistory.NewRequest(key, from)
+	if err != nil {
+		return r, invalid("from", "%v", err)
+	}
+	return r, s.maySeeWrites(ctx)
+}
+
+// historyOutflow returns the stream that passes the items of a key's history to send.
+func (s *Server) historyOutflow(r keyhistory.Request, send func([]keyhistory.Item) error) outflow {
+	produce := func(ctx context.Context, pass passer) error {
+		err := keyhistory.Run(ctx, clusterSource{s}, r, func(items []keyhistory.Item) error {
+			if err := s.maySeeWritesNow(ctx); err != nil { // The stream itself watches only one of the rights.
+				return err
+			}
+
+			size := 0
+			for i := range items {
+				size += items[i].Bytes()
+			}
+			return pass(size, func() error { return send(items) })
+		})
+		return cmp.Or(err, errEnoughSent)
+	}
+	return outflow{right: request.RightHistory, finite: true, produce: produce}
+}
