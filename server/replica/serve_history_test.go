@@ -35,7 +35,7 @@ func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
 		served := make(chan int, 2*maxHistoryReaders+2)
 		for call := range cap(served) {
 			go func() {
-				_ = b.ReadHistory(ctx, strconv.Itoa(call/2), 1, 1, func([]byte) error {
+				_ = b.ReadHistory(ctx, backend.Reader{Name: strconv.Itoa(call / 2)}, 1, 1, func([]byte) error {
 					served <- call
 					<-ctx.Done()
 					return ctx.Err()
@@ -56,7 +56,8 @@ func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
 		for caller := range 11 {
 			all.Go(func() {
 				rest, use := archive.Range{First: 1, Last: 1}, func(*archive.Record) { time.Sleep(time.Second) }
-				if err := b.scanHistory(t.Context(), strconv.Itoa(caller), &rest, true, use); err != nil {
+				reader := backend.Reader{Name: strconv.Itoa(caller)}
+				if err := b.scanHistory(t.Context(), reader, &rest, true, use); err != nil {
 					t.Error(err)
 				}
 			})
@@ -79,7 +80,7 @@ func TestReadingTheHistoryDoesNotRestWithTheCallersOtherReads(t *testing.T) {
 		})
 		synctest.Wait()
 		ctx, began := backend.WithCaller(t.Context(), "proxy"), time.Now()
-		err := b.ReadHistory(ctx, "key", 1, 1, func([]byte) error { return nil })
+		err := b.ReadHistory(ctx, backend.Reader{Name: "key"}, 1, 1, func([]byte) error { return nil })
 		if waited := time.Since(began); err != nil || waited > 0 {
 			t.Errorf("the call returned %v after %v, want it not to rest with the name's reads", err, waited)
 		}

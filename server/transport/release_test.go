@@ -114,3 +114,27 @@ func TestAPaceOfThePreviousReleaseIsUnderstood(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestAPeerThatCannotSearchIsNotAskedTo(t *testing.T) {
+	search := &message.FetchSignature{Subject: int32(pbftv1.Subject_SUBJECT_WRITES)}
+	read := &message.FetchSignature{Subject: int32(pbftv1.Subject_SUBJECT_READ)}
+
+	for _, searches := range []bool{false, true} {
+		lns, addrs := addrsOf(t, 2)
+		addrs = append(addrs, "", "")
+		peer := serve(t, 1, lns[1], addrs, func(_ *Options, n *node) {
+			n.beforeStart = func() {
+				hello := newHello(&n.o, 0)
+				hello.Searches = hello.GetSearches() && searches
+				n.epoch.Load().hellos[0] = frameWith(hello)
+			}
+		})
+		own := serve(t, 0, lns[0], addrs)
+		testport.Until(t, "the peer has a link", func() bool { return own.Linked(1) })
+
+		own.Send(1, search, read)
+		if got := peer.next(t, new([]message.Message), 0).(*message.FetchSignature); (got.Subject == search.Subject) != searches {
+			t.Errorf("a peer whose hello says %t has first got a question with the subject %d", searches, got.Subject)
+		}
+	}
+}

@@ -17,9 +17,12 @@ import (
 )
 
 // beginAgain stops the cluster, and continues it from a seal, or from a backup without history.
-func (r *running) beginAgain(t *testing.T, restore bool) {
+func (r *running) beginAgain(t *testing.T, restore bool) { r.beginWith(t, restore, "--history=false") }
+
+// beginWith is like beginAgain, but passes a flag to the backup.
+func (r *running) beginWith(t *testing.T, restore bool, flag string) {
 	file := t.TempDir() + "/state.pbft"
-	r.want(t, exitOK, "backup", "--history=false", file)
+	r.want(t, exitOK, "backup", flag, file)
 	time.Sleep(time.Second) // The replicas must seal the same state.
 	r.Stop()
 
