@@ -31,7 +31,7 @@ def with_tombstone(result: bytes) -> Json:
 
 class ThresholdTest(unittest.TestCase):
     def test_f_plus_one_signatures_prove_a_page_only_if_it_stays_true(self) -> None:
-        subjects = "LOG", "EVENTS", "CHANGES", "STATE", "POSITION"
+        subjects = "LOG", "EVENTS", "CHANGES", "STATE", "POSITION", "WRITES"
         accepted = set()
         for subject in subjects:
             for state in PageState:

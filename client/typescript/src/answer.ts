@@ -28,6 +28,8 @@ export const Subject = {
   STATE: 10,
   POSITION: 11,
   GROUP: 12,
+  DATED_RECEIPT: 13,
+  WRITES: 14,
 } as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
 
@@ -85,6 +87,7 @@ function oneCorrectSignerSuffices(subject: number, state: number | undefined): b
     case Subject.EVENTS:
     case Subject.STATE:
     case Subject.POSITION:
+    case Subject.WRITES:
       return state === PageState.ENTRIES;
     case Subject.CHANGES:
       return state === PageState.ENTRIES || state === PageState.GAP;

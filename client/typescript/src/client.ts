@@ -7,6 +7,7 @@ import type { Config } from "./config.js";
 import { ApplicationError, ConfigError, PbftError } from "./errors.js";
 import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./feed.js";
 import { follow, LONG_POLL, Pager } from "./follow.js";
+import { type Change, type End, history, HISTORY_TIMEOUT, type Progress } from "./history.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import {
   checkedKey,
@@ -29,6 +30,7 @@ import type {
   CallOptions,
   ClientOptions,
   FollowOptions,
+  HistoryOptions,
   LockOptions,
   MirrorOptions,
   PageOptions,
@@ -316,6 +318,16 @@ export class Client {
     options: MirrorOptions = {},
   ): AsyncGenerator<Reset | Put | Delete | Synced, void> {
     return this.#iterate(options, (pager) => mirror(pager, prefix, options.from ?? ""));
+  }
+
+  /**
+   * Yields the changes of an entry with their authors, oldest first, and then an "end". This needs the right "history"
+   * and, for a program, also "backup". A "gap" stands for batches whose changes are unknown. A long search yields a
+   * "progress" about once a second.
+   */
+  history(key: string | Uint8Array, options: HistoryOptions = {}): AsyncGenerator<Change | Gap | Progress | End, void> {
+    const limits = { ...options, timeout: options.timeout ?? HISTORY_TIMEOUT };
+    return this.#iterate(limits, (pager) => history(pager, key, options.from ?? ""));
   }
 
   /** Ends all calls and iterations, and closes the connections. Locks are not released, but left to expire. */

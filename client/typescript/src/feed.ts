@@ -87,7 +87,7 @@ function readEntry(r: Reader, era: Uint8Array) {
   return { next, micros, request, topic, value: unknown || omitted ? undefined : value };
 }
 
-function placeOf({ next, micros }: RawEntry) {
+export function placeOf({ next, micros }: RawEntry) {
   const position = `${next.batch}.${next.index - 1}`;
   return { position, next: plain(next), resume: resume(next), time: new Date(micros / 1000) };
 }

@@ -15,6 +15,7 @@ export const LONG_POLL = 5000;
 const QUIET_PERIOD = 1000;
 /** No prefix that the replicas accept is longer, nor is any topic. */
 export const MAX_PREFIX = 1024;
+export const POSITION = /^\d{1,19}(\.\d{1,9})?(@([0-9a-fA-F]{32})?)?$/;
 
 /** Runs work with a signal that is aborted once the iteration has ended, or has waited for too long. */
 export type Run = <T>(work: (signal: Signal) => Promise<T>) => Promise<T>;
@@ -23,6 +24,14 @@ type Attempt<T> = (endpoint: Endpoint, signal: AbortSignal) => Promise<T>;
 function pageOp(position: string, prefix: Uint8Array): Uint8Array {
   const [place = "", stamp = ""] = position.split("@");
   return concat([toBytes(`${place}@${stamp} `), prefix]);
+}
+
+export function otherHistory(position: string): OtherHistoryError {
+  return new OtherHistoryError(
+    `position ${position} belongs to another history: the cluster has been restored from a backup, ` +
+      "or sealed with a loss of batches or a change of their results, since. " +
+      "Rebuild what you derived from the feed, or follow from a plain position",
+  );
 }
 
 /** Asks the questions of one iteration. */
@@ -34,10 +43,16 @@ export class Pager {
     readonly run: Run,
   ) {}
 
-  /** Asks a question that the replicas answer at once. */
-  async ask<T>(subject: number, op: Uint8Array, parse: (result: Uint8Array) => T, isShort?: (value: T) => boolean) {
+  /** Asks a question that the replicas do not hold back. */
+  async ask<T>(
+    subject: number,
+    op: Uint8Array,
+    parse: (result: Uint8Array) => T,
+    isShort?: (value: T) => boolean,
+    patience?: number,
+  ) {
     const attempt: Attempt<T> = async (endpoint, signal) => parse(await this.#askAt(endpoint, subject, op, signal));
-    const value = await this.#call(attempt, { declines: true });
+    const value = await this.#call(attempt, { declines: true, ...(patience ? { patience } : {}) });
     this.#judge({ useless: !!isShort?.(value) });
     return value;
   }
@@ -103,7 +118,7 @@ export async function* follow<T>(
   topic = "",
 ): AsyncGenerator<(T | Gap)[], never> {
   let position = from === "now" ? resume((await pager.position()).next) : String(from);
-  if (!/^\d{1,19}(\.\d{1,9})?(@([0-9a-fA-F]{32})?)?$/.test(position)) {
+  if (!POSITION.test(position)) {
     throw new ConfigError(
       `a position must look like "12.3", or be "now" or the resume of an item, got "${printable(position)}"`,
     );
@@ -111,13 +126,7 @@ export async function* follow<T>(
 
   for (;;) {
     const { state, next, entries } = await pager.page(subject, position, topic);
-    if (state === PageState.OTHER_HISTORY) {
-      throw new OtherHistoryError(
-        `position ${position} belongs to another history: the cluster has been restored from a backup, ` +
-          "or sealed with a loss of batches or a change of their results, since. " +
-          "Rebuild what you derived from the feed, or follow from a plain position",
-      );
-    }
+    if (state === PageState.OTHER_HISTORY) throw otherHistory(position);
     if (state === PageState.IDLE) continue;
 
     const gap: Gap = { type: "gap", position: position.replace(/@.*/, ""), next: plain(next), resume: resume(next) };

@@ -25,6 +25,7 @@ export {
   VerificationError,
 } from "./errors.js";
 export type { FeedEvent, Gap, LogEntry } from "./feed.js";
+export type { Change, End, Progress } from "./history.js";
 export { type Key, parseKey } from "./key.js";
 export type { Lock } from "./lock.js";
 export type { Delete, Put, Reset, Synced } from "./mirror.js";
@@ -34,6 +35,7 @@ export type {
   CallOptions,
   ClientOptions,
   FollowOptions,
+  HistoryOptions,
   LockOptions,
   MirrorOptions,
   PageOptions,

@@ -122,3 +122,10 @@ export interface MirrorOptions extends FollowOptions {
   /** The mark of the last "synced" item that your copy reflects. Without one, a new copy is made. */
   from?: string | undefined;
 }
+
+export interface HistoryOptions extends FollowOptions {
+  /** The `resume` of the last item of an earlier search, or a position such as "12.3". The default is the beginning. */
+  from?: string | undefined;
+  /** How long to wait for each part of the search, in milliseconds. The default is a minute. */
+  timeout?: number | undefined;
+}

@@ -14,6 +14,15 @@ const ALWAYS_FOUND: number[] = [Subject.READ, Subject.NUMBERS];
 export function explainTooOld(error: unknown, subject: number, { direct }: { direct: boolean }): unknown {
   if (!(error instanceof RefusedError)) return error;
 
+  // The previous release lacks this too.
+  if (error.code === "INVALID_ARGUMENT" && subject === Subject.WRITES) {
+    return new RefusedError(
+      error.code,
+      "the server's release cannot list the changes of a key, so it must be upgraded first " +
+        `(see docs/upgrade.md): ${error.message}`,
+    );
+  }
+
   const lacksForm = error.code === "INVALID_ARGUMENT" && PAGES.includes(subject);
   const lacksPath = error.code === "NOT_FOUND" && ALWAYS_FOUND.includes(subject) && direct;
   if (!lacksForm && !lacksPath) return error;

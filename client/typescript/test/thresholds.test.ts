@@ -29,7 +29,7 @@ function withTombstone(result: string) {
 
 await test("f+1 signatures prove a page only if it stays true", async () => {
   const accepted = [];
-  for (const name of ["LOG", "EVENTS", "CHANGES", "STATE", "POSITION"] as const) {
+  for (const name of ["LOG", "EVENTS", "CHANGES", "STATE", "POSITION", "WRITES"] as const) {
     for (const [state, code] of Object.entries(PageState)) {
       try {
         await verifyAnswer(FILE, savedAnswer(Subject[name], u8(code), [BATCH, BATCH]));
@@ -41,7 +41,7 @@ await test("f+1 signatures prove a page only if it stays true", async () => {
   }
 
   const lasting = ["LOG ENTRIES", "EVENTS ENTRIES", "CHANGES ENTRIES", "CHANGES GAP", "STATE ENTRIES"];
-  assert.deepEqual(accepted, [...lasting, "POSITION ENTRIES"]);
+  assert.deepEqual(accepted, [...lasting, "POSITION ENTRIES", "WRITES ENTRIES"]);
 });
 
 await test("no signer can raise an answer's batch, whatever its index", async () => {

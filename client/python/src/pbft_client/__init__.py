@@ -27,6 +27,7 @@ from ._errors import (
     VerificationError,
 )
 from ._feed import Event, Gap, LogEntry
+from ._history import Change, End, Progress
 from ._key import Key
 from ._lock import AsyncLock, Lock
 from ._mirror import Delete, Put, Reset, Synced
@@ -40,12 +41,14 @@ __all__ = [
     "AsyncClient",
     "AsyncLock",
     "AtomicResult",
+    "Change",
     "Client",
     "Condition",
     "ConditionError",
     "Config",
     "ConfigError",
     "Delete",
+    "End",
     "Event",
     "Gap",
     "Key",
@@ -58,6 +61,7 @@ __all__ = [
     "OutdatedConfigError",
     "Page",
     "PbftError",
+    "Progress",
     "Put",
     "Receipt",
     "RefusedError",

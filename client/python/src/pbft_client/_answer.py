@@ -35,6 +35,8 @@ class Subject(enum.IntEnum):
     STATE = 10
     POSITION = 11
     GROUP = 12
+    DATED_RECEIPT = 13
+    WRITES = 14
 
 
 SUBJECTS = [f"SUBJECT_{subject.name}" for subject in Subject]
@@ -87,7 +89,7 @@ def verify_answer(config: Config | str | os.PathLike[str], text: str | bytes) ->
 
 def _one_correct_signer_suffices(subject: Subject, result: bytes) -> bool:
     """Report whether a statement stays true for ever, or can only make a mirror copy afresh."""
-    if subject in (Subject.LOG, Subject.EVENTS, Subject.STATE, Subject.POSITION):
+    if subject in (Subject.LOG, Subject.EVENTS, Subject.STATE, Subject.POSITION, Subject.WRITES):
         return result[:1] == u8(PageState.ENTRIES)
     if subject == Subject.CHANGES:
         return result[:1] in (u8(PageState.ENTRIES), u8(PageState.GAP))

@@ -18,6 +18,7 @@ from ._encoding import printable, to_bytes
 from ._errors import ConfigError
 from ._feed import Event, Gap, LogEntry, RawEntry
 from ._follow import AsyncFeed, Follower, Pager, Source, next_items
+from ._history import Change, End, History, Progress
 from ._holder import Holder
 from ._key import Key
 from ._lock import Lock, PendingLock, take_async_lock, take_lock
@@ -383,6 +384,17 @@ class Client(_Base):
         """
         yield from _iterate(Mirror(self._pager(timeout), prefix, start))
 
+    def history(
+        self, key: str | bytes, start: str | None = None, *, timeout: float = 60
+    ) -> Iterator[Change | Gap | Progress | End]:
+        """Yield the changes of an entry with their authors, oldest first, and then End.
+
+        This needs the right "history" and, for a program, also "backup". A Gap stands for batches whose changes are
+        unknown. A long search yields a Progress about once a second. To continue an earlier one, pass the `resume` of
+        its last item as `start`. The timeout limits the wait for each part of the search.
+        """
+        yield from _iterate(History(self._pager(timeout), key, start))
+
 
 class AsyncClient(_Base):
     """The same as `Client`, for asyncio. It may be created before any event loop runs, and used from several.
@@ -536,3 +548,9 @@ class AsyncClient(_Base):
     ) -> AsyncIterator[Reset | Put | Delete | Synced]:
         """See `Client.mirror`. Cancelling the wait for an item neither loses it nor ends the iteration."""
         return _iterate_async(Mirror(self._pager(timeout), prefix, start))
+
+    def history(
+        self, key: str | bytes, start: str | None = None, *, timeout: float = 60
+    ) -> AsyncIterator[Change | Gap | Progress | End]:
+        """See `Client.history`."""
+        return _iterate_async(History(self._pager(timeout), key, start))

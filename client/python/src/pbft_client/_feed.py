@@ -95,12 +95,12 @@ class RawEntry(NamedTuple):
     value: bytes | None
 
     def event(self) -> Event:
-        return Event(*self._place(), self.topic, self.value, self.next.resume)
+        return Event(*self.place(), self.topic, self.value, self.next.resume)
 
     def operation(self) -> LogEntry:
-        return LogEntry(*self._place(), self.client, self.number, self.op, self.value, self.next.resume)
+        return LogEntry(*self.place(), self.client, self.number, self.op, self.value, self.next.resume)
 
-    def _place(self) -> tuple[str, str, datetime]:
+    def place(self) -> tuple[str, str, datetime]:
         time = datetime.fromtimestamp(0, UTC) + timedelta(microseconds=self.time_us)
         return f"{self.next.batch}.{self.next.offset - 1}", self.next.plain, time
 

@@ -20,7 +20,7 @@ from ._turns import Turns
 _LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
 _QUIET_PERIOD = 1  # The same for a question about changes or a topic.
 MAX_PREFIX = 1024  # No prefix that the replicas accept is longer, nor is any topic.
-_POSITION = re.compile(r"[0-9]{1,19}(\.[0-9]{1,9})?(@([0-9a-fA-F]{32})?)?")
+POSITION = re.compile(r"[0-9]{1,19}(\.[0-9]{1,9})?(@([0-9a-fA-F]{32})?)?")
 
 T = TypeVar("T")
 
@@ -28,6 +28,14 @@ T = TypeVar("T")
 def _page_op(position: str, prefix: bytes) -> bytes:
     plain, _, stamp = position.partition("@")
     return f"{plain}@{stamp} ".encode() + prefix
+
+
+def other_history(position: str) -> OtherHistoryError:
+    return OtherHistoryError(
+        f"position {position} belongs to another history: the cluster has been restored from a backup, "
+        "or sealed with a loss of batches or a change of their results, since. "
+        "Rebuild what you derived from the feed, or follow from a plain position"
+    )
 
 
 class Pager:
@@ -43,10 +51,15 @@ class Pager:
         self._turns = Turns()
 
     async def ask(
-        self, subject: Subject, op: bytes, parse: Callable[[bytes], T], is_short: Callable[[T], bool] = lambda _: False
+        self,
+        subject: Subject,
+        op: bytes,
+        parse: Callable[[bytes], T],
+        is_short: Callable[[T], bool] = lambda _: False,
+        patience: float | None = None,
     ) -> T:
-        """Ask a question that the replicas answer at once."""
-        value = await self._call(lambda to: self._ask_at(to, subject, op, parse), declines=True)
+        """Ask a question that the replicas do not hold back."""
+        value = await self._call(lambda to: self._ask_at(to, subject, op, parse), declines=True, patience=patience)
         self._judge(useless=is_short(value))
         return value
 
@@ -141,17 +154,13 @@ class Follower(Generic[T]):
             self._position = (await self.pager.position()).next.resume
 
         position = self._position
-        if not isinstance(position, str) or not _POSITION.fullmatch(position):
+        if not isinstance(position, str) or not POSITION.fullmatch(position):
             got = printable(repr(position))
             raise ConfigError(f'a position must look like "12.3", or be "now" or the resume of an item, got {got}')
 
         page = await self.pager.page(self._subject, position, self._topic)
         if page.state == PageState.OTHER_HISTORY:
-            raise OtherHistoryError(
-                f"position {position} belongs to another history: the cluster has been restored from a backup, "
-                "or sealed with a loss of batches or a change of their results, since. "
-                "Rebuild what you derived from the feed, or follow from a plain position"
-            )
+            raise other_history(position)
         if page.state == PageState.IDLE:
             return []
 

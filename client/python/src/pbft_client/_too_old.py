@@ -13,6 +13,13 @@ _ALWAYS_FOUND = (Subject.READ, Subject.NUMBERS)
 
 def explain_too_old(refusal: RefusedError, subject: Subject, direct: bool) -> RefusedError:
     """Add the remedy to a refusal that shows a missing feature. The code stays, so posing as too old gains nothing."""
+    if refusal.code == "INVALID_ARGUMENT" and subject == Subject.WRITES:  # The previous release lacks this too.
+        return RefusedError(
+            refusal.code,
+            "the server's release cannot list the changes of a key, so it must be upgraded first "
+            f"(see docs/upgrade.md): {refusal}",
+        )
+
     lacks_form = refusal.code == "INVALID_ARGUMENT" and subject in _PAGES
     lacks_path = refusal.code == "NOT_FOUND" and subject in _ALWAYS_FOUND and direct
     if not (lacks_form or lacks_path):
