@@ -220,8 +220,8 @@ func compareWithModel(
 	for seed := range longtest.Pick[uint64](2, 50) {
 		cfg := emitterConfig()
 		cfg.RulesVersion = version
-		cfg.KeyRetentionUS = 1 << 40
-		cfg.KeyMemory = 1 << 30
+		cfg.IdempotencySeconds = 3600
+		cfg.IdempotencyMemory = 1 << 30
 		_, cfg.Limits.Programs = newApp().(*app.App)
 		h := newHost(t, cfg, newApp)
 

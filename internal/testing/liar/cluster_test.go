@@ -52,6 +52,7 @@ type cluster struct {
 	liar   *liar.Liar
 	config *config.Config
 	nodes  []*node
+	mixed  bool // mixed is set if one replica runs the latest release.
 
 	adminKey, userKey ed25519.PrivateKey
 

@@ -36,6 +36,7 @@ func trySites(t *testing.T, release string) {
 	needLoaders(t)
 
 	sites := func(c *cluster, liarIndex int) {
+		c.mixed = release != ""
 		c.runReplica = func(i int, cfg *config.Config) func() {
 			peerAddr := testport.Addr(testport.Reserve(c.t))
 			stopLink := testport.Delay(testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr()), peerAddr, siteDelay)

@@ -26,6 +26,11 @@ func (s libraryStore) get(ctx context.Context, key string) (string, error) {
 	return r.Result, err
 }
 
+func (s libraryStore) history(ctx context.Context, key string) ([]string, error) {
+	r, err := s.do(ctx, operation{Action: "history", Op: key}, nil)
+	return strings.Split(r.Result, "\n"), err
+}
+
 func (s libraryStore) lock(ctx context.Context) (token string, fence int64, unlock func() error, _ error) {
 	r, err := s.do(ctx, operation{Action: "lock", Op: lockKey, Number: uint64(lockTTL.Seconds())}, nil)
 	unlock = func() error {

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/client/pbftkv"
 )
 
@@ -37,6 +38,8 @@ type store interface {
 	add(ctx context.Context, key string, amount int64, idempotencyKey string) (int64, error)
 	// get returns "" if the key is absent.
 	get(ctx context.Context, key string) (string, error)
+	// history returns the changes of a key as describeChange does, and "gap" and "end" for those items.
+	history(ctx context.Context, key string) ([]string, error)
 	// lock takes lockKey.
 	lock(ctx context.Context) (token string, fence int64, unlock func() error, _ error)
 	// isRefused sends refusedOp, and reports whether that has ended with the application's error.
@@ -66,6 +69,9 @@ func (p *storeProgram) use(ctx context.Context, _ int, random *rand.Rand) error 
 		calls = append(calls, func() error { return p.holdLock(ctx) })
 	case 1:
 		calls = append(calls, func() error { return p.beRefused(ctx) })
+	case 2, 3, 4:
+		key := storeKeys[random.IntN(len(storeKeys))]
+		calls = append(calls, func() error { return p.history(ctx, key) })
 	}
 
 	errs := make([]error, len(calls))
@@ -144,9 +150,12 @@ func (p *storeProgram) beRefused(ctx context.Context) error {
 }
 
 // A goStore is the store of the Go client.
-type goStore struct{ *pbftkv.Store }
+type goStore struct {
+	*pbftkv.Store
+	client *pbftclient.Client
+}
 
-func (p *goProgram) store() store { return goStore{pbftkv.New(p.c)} }
+func (p *goProgram) store() store { return goStore{Store: pbftkv.New(p.c), client: p.c} }
 
 func (s goStore) add(ctx context.Context, key string, amount int64, idempotencyKey string) (int64, error) {
 	if idempotencyKey != "" {

@@ -33,6 +33,8 @@ type books struct {
 	values  []claim[string]  // values holds the results of gets, with their keys.
 	fences  []claim[string]  // fences holds the fencing numbers, with their tokens, in the order of the holders.
 	held    bool
+
+	chronicles []chronicle
 }
 
 // A claim is a number that a client has returned.
@@ -87,6 +89,8 @@ type storeHistory struct {
 	sums   map[int64][]int64
 	values map[string][]int64
 	fences map[string][]int64
+
+	changes map[string][]string // changes holds the history of each key that is added to.
 }
 
 // readHistory reads the whole log through a client that hears no lies.
@@ -97,6 +101,7 @@ func readHistory(ctx context.Context, honest *pbftclient.Client) (h storeHistory
 	}
 
 	h = storeHistory{sums: map[int64][]int64{}, values: map[string][]int64{}, fences: map[string][]int64{}}
+	h.changes = map[string][]string{}
 	for e, err := range honest.ResumeLog(ctx, "") {
 		if err != nil || string(e.Op) == last {
 			return h, err
@@ -118,6 +123,7 @@ func (h storeHistory) add(e pbftclient.Entry) {
 	case op.Verb == kvop.Add:
 		sum := number(result.Value)
 		h.values[string(op.Key)] = append(h.values[string(op.Key)], sum)
+		h.changes[string(op.Key)] = append(h.changes[string(op.Key)], describeChange(e.Client, e.Number, result.Value))
 		if !strings.Contains(e.Client, "/twin-") {
 			h.sums[op.Amount] = append(h.sums[op.Amount], sum)
 		}
@@ -144,5 +150,5 @@ func (b *books) audit(h storeHistory) error {
 			return falsehood("the token %q has got the fence %d, but its executions have %d", c.about, c.number, got)
 		}
 	}
-	return nil
+	return b.auditChronicles(h)
 }

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
 
+import pbft_client  # The loader also runs the latest release's library, which lacks some names.
 from pbft_client import (
     Answer,
     ApplicationError,
@@ -117,6 +118,14 @@ def verify(client: Client, text: str) -> Fields:
     return {"valid": False}
 
 
+def history(client: Client, key: str, timeout: float) -> Iterator[str]:
+    for item in client.history(key, timeout=timeout):
+        if isinstance(item, pbft_client.Change):
+            yield f"{item.client} {item.number} {item.text}"
+        elif not isinstance(item, pbft_client.Progress):
+            yield type(item).__name__.lower()
+
+
 def for_liar(client: Client, op: Fields, timeout: float) -> Fields:
     """Carry out an action that only internal/testing/liar uses."""
     match op["Action"]:
@@ -127,6 +136,8 @@ def for_liar(client: Client, op: Fields, timeout: float) -> Fields:
             return {"Result": (client.get(op["Op"], timeout=timeout) or b"").decode()}
         case "check":
             return {"Result": client.submit(op["Op"], check=True, timeout=timeout).text}
+        case "history":
+            return {"Result": "\n".join(history(client, op["Op"], timeout))}
         case "lock":
             lock = client.lock(op["Op"], ttl_seconds=op["Number"], timeout=timeout)
             releases[lock.token] = lock.release

@@ -129,6 +129,14 @@ async function forLiar(client: Client, op: Operation, timeout: number): Promise<
       return { Result: await client.get(op.Op, { timeout }) };
     case "check":
       return { Result: (await client.submit(op.Op, { check: true, timeout })).text };
+    case "history": {
+      const lines = [];
+      for await (const item of client.history(op.Op, { timeout })) {
+        if (item.type === "gap" || item.type === "end") lines.push(item.type);
+        else if (item.type !== "progress") lines.push(`${item.client} ${item.number} ${item.text}`);
+      }
+      return { Result: lines.join("\n") };
+    }
     case "lock": {
       const lock = await client.lock(op.Op, { ttlSeconds: op.Number, timeout });
       locks.set(lock.token, lock);
