@@ -196,7 +196,9 @@ func followThePagesThatUseTheDemo(t *testing.T) {
 	banner := s.run("pbftd demo")
 	s.run("cd " + demoDir.FindStringSubmatch(banner)[1])
 
-	pages := []string{"retries.md", "kv.md", "locks.md", "numbers.md", "clients.md", "feeds.md", "scripting.md"}
+	pages := []string{
+		"retries.md", "kv.md", "locks.md", "numbers.md", "clients.md", "feeds.md", "history.md", "scripting.md",
+	}
 	for _, page := range pages {
 		s.follow(page, func(string) {})
 	}

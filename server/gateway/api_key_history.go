@@ -12,7 +12,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // maySeeWritesNow returns nil if the caller may see who has written what. The right history shows all operations, and
@@ -38,14 +37,6 @@ func (s *Server) mayAskWrites(ctx context.Context, in *pbftv1.ProveRequest) erro
 		return invalid("op", "%v", err)
 	}
 	return s.maySeeWrites(ctx)
-}
-
-// pinGap has the next attempt at a question name the end of a draft's gap in the writes of a key, if it has one, so that
-// signers who lack more of the history can agree.
-func pinGap(q *message.FetchSignature, d *backend.Draft) {
-	if end, isGap := signedanswer.WritesGap(d.Answer); isGap {
-		q.Batch = end.Batch
-	}
 }
 
 // KeyHistory streams the changes of an entry.

@@ -41,6 +41,8 @@ type signing struct {
 
 	verifier  zip215.Verifier
 	inquiries [protocol.MaxReplicas]*rate.Limiter // inquiries limits the attempts to prove each peer wrong.
+
+	concessions [protocol.MaxReplicas]*rate.Limiter // concessions limits the gaps that each peer may ask for.
 }
 
 type peerQuestion struct {
@@ -67,6 +69,7 @@ func newSigning(s *Server) *signing {
 		g.peers[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs)
 		g.rooms[i] = newWaitingRoom()
 		g.inquiries[i] = rate.NewLimiter(1, proofAttempts)
+		g.concessions[i] = rate.NewLimiter(maxConcessions, maxConcessions)
 	}
 	return g
 }
@@ -107,7 +110,12 @@ func (g *signing) serve(peer int, q *message.FetchSignature) {
 	}
 
 	if !g.rooms[peer].hasAnswered(q) && g.peers[peer].Allow() {
-		g.drafter.Draft(peer, q, func(d *backend.Draft) { go g.reply(peer, q.ID, d) })
+		g.drafter.Draft(peer, q, func(d *backend.Draft) {
+			go func() {
+				g.concedeGap(peer, q, d)
+				g.reply(peer, q.ID, d)
+			}()
+		})
 	}
 }
 

@@ -242,13 +242,33 @@ func TestAGapIsReportedAlthoughEachReplicaHasAnotherOne(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 
+		// Only replicas 2 and 3 keep the first write of the key.
 		writer := r.AdminClient()
-		for range 60 {
-			sure(writer.Submit(t.Context(), []byte("put other "+strings.Repeat("x", 100<<10))))
+		fill := func(writes int) {
+			for range writes {
+				sure(writer.Submit(t.Context(), []byte("put other "+strings.Repeat("x", 100<<10))))
+			}
 		}
-		r.want(t, exitOK, "put", "k", "v")
-		if got := r.historyOf(t, "k"); got != "gap, admin put v" {
+		fill(30)
+		old := sure(writer.Submit(t.Context(), []byte("put k old"))).N
+		fill(25)
+		r.want(t, exitOK, "put", "k", "new")
+		if got := r.historyOf(t, "k"); got != "gap, admin put old, admin put new" {
 			t.Errorf("got %s", got)
+		}
+
+		_, err := pbftv1.NewClusterServiceClient(r.Conn(0)).Prove(t.Context(), &pbftv1.ProveRequest{
+			Subject: pbftv1.Subject_SUBJECT_WRITES, Op: fmt.Appendf(nil, "%d.0 %[1]d k", old), Nonce: make([]byte, 16),
+		})
+		if status.Code(err) != codes.Unavailable {
+			t.Errorf("a replica has got a gap signed, although two others have the batch: %v", err)
+		}
+
+		// Now nobody confirms the batches that only replica 3 has.
+		r.StopReplica(2)
+		r.want(t, exitOK, "put", "other", "v")
+		if got := r.historyOf(t, "k"); got != "gap, admin put new" {
+			t.Errorf("while a replica is down, got %s", got)
 		}
 	})
 }
