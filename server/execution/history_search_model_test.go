@@ -162,8 +162,8 @@ func (m *registerModel) execute(c *chronicle, by author, op string) {
 	}
 }
 
-// A crowd invents the requests of several clients, some of which repeat an earlier number or idempotency key.
-type crowd struct {
+// A requestMix invents the requests of several clients, some of which repeat an earlier number or idempotency key.
+type requestMix struct {
 	t      *testing.T
 	random *rand.Rand
 	model  appModel
@@ -171,7 +171,7 @@ type crowd struct {
 }
 
 // next returns the requests of a batch, and the functions that execute those that are not repeats.
-func (w *crowd) next(executed uint64) (groups []request.GroupView, effects []func(*chronicle)) {
+func (w *requestMix) next(executed uint64) (groups []request.GroupView, effects []func(*chronicle)) {
 	for range w.random.IntN(5) {
 		by := author{client: fmt.Sprint("client", w.random.IntN(3)), number: uint64(len(w.sent) + 1)}
 		op, execute := w.model.invent(w.random)
@@ -197,7 +197,7 @@ func (w *crowd) next(executed uint64) (groups []request.GroupView, effects []fun
 
 func TestTheHistoryOfEachKeyOfKVIsThatOfAModel(t *testing.T) {
 	for _, version := range []uint64{rules.ProgramWritesSince - 1, rules.Latest} {
-		compareWithModel(t, version, newExpiringKV, []string{"expiry"}, func() appModel {
+		compareHistories(t, version, newExpiringKV, []string{"expiry"}, func() appModel {
 			m := kvmodel.New(1 << 30)
 			m.Rules = version
 			return storeModel{m}
@@ -207,14 +207,14 @@ func TestTheHistoryOfEachKeyOfKVIsThatOfAModel(t *testing.T) {
 
 func TestTheHistoryOfEachKeyOfAProgramIsThatOfAModel(t *testing.T) {
 	newApp := func() statemachine.StateMachine { return new(app.App) }
-	compareWithModel(t, rules.Latest, newApp, []string{"timer", "upgrade"}, func() appModel {
+	compareHistories(t, rules.Latest, newApp, []string{"timer", "upgrade"}, func() appModel {
 		return &registerModel{entries: map[string]string{}}
 	})
 }
 
-// compareWithModel executes random batches, and compares the history from memory, and from the disk after a crash.
+// compareHistories executes random batches, and compares the history from memory, and from the disk after a crash.
 // causes lists what must have occurred for that to prove anything.
-func compareWithModel(
+func compareHistories(
 	t *testing.T, version uint64, newApp func() statemachine.StateMachine, causes []string, newModel func() appModel,
 ) {
 	for seed := range longtest.Pick[uint64](2, 50) {
@@ -226,7 +226,7 @@ func compareWithModel(
 		h := newHost(t, cfg, newApp)
 
 		const batches = 200
-		clients := crowd{t: t, random: rand.New(rand.NewPCG(seed, version)), model: newModel()}
+		clients := requestMix{t: t, random: rand.New(rand.NewPCG(seed, version)), model: newModel()}
 		c := &chronicle{writes: map[string][]string{}}
 		for c.n = 1; c.n <= batches; c.n++ {
 			clients.model.prepare(h.Engine, clients.random)

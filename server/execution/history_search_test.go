@@ -249,14 +249,14 @@ func TestASearchTakesSmallStepsAndMakesFewPages(t *testing.T) {
 
 func TestAPageOfWritesMayEndInsideABatch(t *testing.T) {
 	l := newLab(t, newExpiringKV(), withWrites)
-	var list []op
+	var groups []request.GroupView
 	var want []string
 	for number := range uint64(20) {
 		value := fmt.Sprint(number, text(100<<10))
-		list = append(list, op{number, "put k " + value})
+		groups = append(groups, group(t, "c", 1, op{number, "put k " + value}))
 		want = append(want, describeWrite(1, "", "c", number, feed.Put, value))
 	}
-	l.exec(group(t, "c", 1, list...))
+	l.exec(groups...)
 
 	pages, _ := searchPages(t, l.Engine, "k")
 	if len(pages) != 4 || !slices.Equal(writesOf(t, l.Engine, "k"), want) {

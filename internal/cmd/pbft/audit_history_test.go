@@ -210,11 +210,11 @@ func TestTheHistoryOfAKeySurvivesEveryRecovery(t *testing.T) {
 		check("a crash")
 		r.RestartAll()
 		check("a restart")
-		r.replaceDisks(t)
-		check("replacing every disk")
 		r.beginAgain(t, false)
 		resume := check("a seal")
 		r.wants(t, exitOK, "no change since", "history", "k", "--from", resume)
+		r.replaceDisks(t)
+		check("replacing every disk")
 		r.beginWith(t, true, "--history")
 		check("a restore")
 
