@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
@@ -134,6 +135,12 @@ func (s *WriteSearch) entriesIn(e *Engine, source writeSource, batch *LogEntry) 
 	events, results := splitOutputs(outputs)
 	s.read += int(batch.Header.Bytes) + len(events.Rest) + len(results.Rest)
 
+	// Most batches of kv need not be parsed. The data of an expiry is its key.
+	whole := !events.Failed && !results.Failed
+	if source == kvLog && whole && !bytes.Contains(events.Rest, s.key) && !mayName(batch, s.key) {
+		return nil, false, true
+	}
+
 	var size int
 	next := feed.Position{Batch: batch.Header.N}
 	known = e.visitWrites(source, batch, outputs, func(w *write) {
@@ -158,6 +165,19 @@ func (s *WriteSearch) entriesIn(e *Engine, source writeSource, batch *LogEntry) 
 		size += entry.Bytes()
 	})
 	return found, more, known && e.addOrganisations(batch, found)
+}
+
+// mayName reports false if no request of a batch of kv names the key.
+func mayName(batch *LogEntry, key []byte) bool {
+	var r request.Request
+	for i := range batch.batch.Groups {
+		for cur := batch.batch.Groups[i].Cursor(); cur.Next(&r); {
+			if kvop.MayName(r.Op, key) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // addOrganisations gives each of a batch's entries the organisation that its client had then. It reports false if it

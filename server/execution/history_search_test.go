@@ -230,9 +230,12 @@ func TestABatchWithAWriteThatCannotBeDerivedIsAGapInTheWritesOfAKey(t *testing.T
 
 func TestAKeyIsFoundHoweverItsOperationSpellsIt(t *testing.T) {
 	l := newLab(t, newExpiringKV(), withWrites)
-	l.exec(group(t, "c", 1, op{1, `{"op":"put","key":"\u006b","value":"1"}`}, op{2, "put kk 2"}, op{3, "put j k"},
-		op{4, `{"op":"put","key":{"base64":"aw=="},"value":"4"}`}))
-	wantWrites(t, l.Engine, "k", `1: c 1 put "1"`, `1: c 4 put "4"`)
+	for i, op := range []string{
+		`{"op":"put","key":"\u007a","value":"1"}`, "put zz 2", "put j z", `{"op":"put","key":{"base64":"eg=="},"value":"4"}`,
+	} {
+		l.one("c", 1, uint64(i+1), op)
+	}
+	wantWrites(t, l.Engine, "z", `1: c 1 put "1"`, `4: c 4 put "4"`)
 }
 
 func TestASearchTakesSmallStepsAndMakesFewPages(t *testing.T) {
