@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -55,7 +54,7 @@ type searcher struct {
 }
 
 // A writeSearch is the search for one page. Any question that awaits the page advances it, in its own turns, so none
-// depends on another's. Only the executor uses it.
+// depends on another's. Only the executor changes it.
 type writeSearch struct {
 	*execution.WriteSearch
 	op       string
@@ -139,15 +138,14 @@ func (b served) draftWrites(asker int, d *backend.Draft, q *message.FetchSignatu
 	}
 
 	go func() {
-		page, err := b.exec.completeSearch(b.searcherName(asker, q), search)
+		d.Err = b.exec.completeSearch(b.searcherName(asker, q), search, func(page feed.Page) {
+			// Replicas lack different batches, so the asker says where its own gap ends.
+			if page.Gap && page.From.Batch < q.Batch {
+				page.Next.Batch = min(page.Next.Batch, q.Batch)
+			}
+			b.setAnswer(d, q, "", signedanswer.EncodeStamped(page))
+		})
 		release()
-
-		// Replicas lack different batches, so the asker says where its own gap ends.
-		if page.Gap && page.From.Batch < q.Batch {
-			page.Next.Batch = min(page.Next.Batch, q.Batch)
-		}
-		d.Err = err
-		b.setAnswer(d, q, "", signedanswer.EncodeStamped(page))
 		done(d)
 	}()
 }
@@ -181,8 +179,18 @@ func (b served) beginSearch(op []byte) (search *writeSearch, result []byte, err 
 	return search, nil, nil
 }
 
-// completeSearch takes steps, each in the caller's turn, until the search has its page.
-func (x *executor) completeSearch(caller string, s *writeSearch) (feed.Page, error) {
+// page returns the result of a complete search. That no longer changes, so any goroutine may read it.
+func (s *writeSearch) page() feed.Page {
+	page := s.Page
+	if s.era != 0 && !page.Gap {
+		page.Stamp.Era = s.era
+	}
+	return page
+}
+
+// completeSearch takes steps, each in the caller's turn, until it can pass the search's page to use. The caller pays
+// for that too, or it could have a large page that is kept encoded and hashed again and again.
+func (x *executor) completeSearch(caller string, s *writeSearch, use func(feed.Page)) error {
 	ctx, cancel := context.WithTimeout(context.Background(), writeSearchTime)
 	defer cancel()
 
@@ -201,23 +209,22 @@ func (x *executor) completeSearch(caller string, s *writeSearch) (feed.Page, err
 		return o
 	}
 
+	// A turn cannot be cancelled, or else a caller could avoid paying for it.
 	var last outcome
-	for !last.complete {
-		// A step cannot be cancelled, or else a caller could avoid paying for it.
-		err := x.searches.steps.Do(ctx, caller, func() (took time.Duration, err error) {
-			last, err = askExecutor(context.Background(), x, step)
-			return last.took, err
-		})
-		if err != nil {
-			return feed.Page{}, status.Error(codes.Unavailable,
-				fmt.Sprintf("this replica has not finished searching its history, and continues if you ask again: %v", err))
+	turn := func() (took time.Duration, err error) {
+		last, err = askExecutor(context.Background(), x, step)
+		began := time.Now()
+		if err == nil && last.complete {
+			use(s.page())
 		}
+		return last.took + time.Since(began), err
 	}
 
-	// A complete search no longer changes.
-	page := s.Page
-	if s.era != 0 && !page.Gap {
-		page.Stamp.Era = s.era
+	for !last.complete {
+		if err := x.searches.steps.Do(ctx, caller, turn); err != nil {
+			return status.Errorf(codes.Unavailable,
+				"this replica has not finished searching its history, and continues if you ask again: %v", err)
+		}
 	}
-	return page, last.err
+	return last.err
 }

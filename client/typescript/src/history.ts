@@ -87,7 +87,7 @@ export async function* history(
   let reported = performance.now();
   let gap: Gap | undefined;
 
-  for (let done = false; !done; ) {
+  for (let done = false; !done;) {
     // A replica says where its gap ends, so a faulty one could lead the search through it a batch at a time.
     const op = concat([toBytes(`${at} ${last} `), wanted]);
     const page = await pager.ask(Subject.WRITES, op, parsePage, isGap, SEARCH_PATIENCE);
