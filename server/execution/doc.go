@@ -25,6 +25,8 @@
 //	history_records.go      the links to the history tree, and the history as others read it
 //	history_feed.go         pages of the log, of events and of changes, for clients that follow them
 //	history_select.go       which of those entries a follower wants, and may see
+//	history_writes.go       where the history has the writes of a batch, and their authors
+//	history_search.go       the search for the writes of one key
 //	history_cursors.go      whether a follower's position belongs to this history
 //	history_seals.go        the list of seals, and the fingerprint of a batch's events
 //	history_programs.go     the sources of the programs that executed those batches
