@@ -72,7 +72,8 @@ func (a api) AttestHistory(
 	}
 
 	return answer(ctx, func(ctx context.Context) (*pbftv1.AttestHistoryResponse, error) {
-		b, err := a.backend.AttestHistory(ctx, a.historyReader(ctx), in.GetFirst(), in.GetLast(), crypto.Digest(in.GetState()))
+		reader := a.historyReader(ctx)
+		b, err := a.backend.AttestHistory(ctx, reader, in.GetFirst(), in.GetLast(), crypto.Digest(in.GetState()))
 		return &pbftv1.AttestHistoryResponse{Attestation: b}, err
 	})
 }

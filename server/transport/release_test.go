@@ -133,7 +133,8 @@ func TestAPeerThatCannotSearchIsNotAskedTo(t *testing.T) {
 		testport.Until(t, "the peer has a link", func() bool { return own.Linked(1) })
 
 		own.Send(1, search, read)
-		if got := peer.next(t, new([]message.Message), 0).(*message.FetchSignature); (got.Subject == search.Subject) != searches {
+		got := peer.next(t, new([]message.Message), 0).(*message.FetchSignature)
+		if (got.Subject == search.Subject) != searches {
 			t.Errorf("a peer whose hello says %t has first got a question with the subject %d", searches, got.Subject)
 		}
 	}

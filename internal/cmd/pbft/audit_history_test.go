@@ -136,8 +136,8 @@ func TestEveryEntranceGivesTheSameHistory(t *testing.T) {
 		}
 
 		var inGo, overGRPC []string
-		for item, err := range r.AdminClient().KeyHistory(t.Context(), "k", "") {
-			inGo = append(inGo, fmt.Sprintf("%d %s %d %s %s %v", item.Kind, item.Client, item.Number, item.Cause, item.Value, err))
+		for x, err := range r.AdminClient().KeyHistory(t.Context(), "k", "") {
+			inGo = append(inGo, fmt.Sprintf("%d %s %d %s %s %v", x.Kind, x.Client, x.Number, x.Cause, x.Value, err))
 		}
 		stream := sure(pbftv1.NewClusterServiceClient(r.connAs(t, 1, sure(keys.ReadKey(key)))).KeyHistory(
 			t.Context(), &pbftv1.KeyHistoryRequest{Key: []byte("k")}))
