@@ -134,7 +134,6 @@ func (s *Server) newIndexPage(own ...indexEntry) indexPage {
 	add("GET", "/v1/clients/{client}", "find a client's next request number")
 	add("GET", "/v1/follow/log", "stream the executed operations")
 	add("GET", "/v1/mirror", "stream the entries under a prefix, and then their changes")
-	add("GET", "/v1/history", "list who changed the entry in key, and when")
 	routes = append(routes, own...)
 	add("GET", "/readyz", "check that requests can be executed")
 	add("GET", "/openapi.json", "describe all routes")
