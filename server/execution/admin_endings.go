@@ -105,7 +105,7 @@ func (e *Engine) checkTakenEndings(before, after []byte, leaves string) error {
 		return nil
 	}
 
-	_, renamed := departures(before, after)
+	_, renamed := rules.Reassignments(before, after)
 	blockers := map[string][]string{}
 	for _, g := range e.Grants() {
 		ending := rules.EndingOf(g.Name)

@@ -101,7 +101,7 @@ func (e *Engine) settleClients(before []byte, leaves string, act request.Act, n 
 }
 
 // followOrganisations lets the ids that programs see and the endings follow a change of the settings. It returns what
-// departures does.
+// rules.Reassignments does.
 func (e *Engine) followOrganisations(before, after []byte) (leaving []string, renamed map[string]string) {
 	versions := rules.VersionsOf(before)
 	runsPrograms := rules.RunsPrograms(rules.ValuesOf(before)["state_machine"], versions.Rules)
@@ -110,25 +110,7 @@ func (e *Engine) followOrganisations(before, after []byte) (leaving []string, re
 	}
 
 	e.keepEndings(before, after)
-	return departures(e.lastNamed(before), after)
-}
-
-// departures returns the organisations that leave in a change of the settings, and the new organisation for the clients
-// of each name that changes hands.
-func departures(before, after []byte) (leaving []string, renamed map[string]string) {
-	// If the previous settings merely omitted the names, the clients return to their organisations.
-	leaving, renamed = rules.Departures(before, after)
-	if rules.VersionsOf(before).Rules < rules.HandoversSince || len(rules.OwnersOf(before)) == 0 {
-		return leaving, renamed
-	}
-
-	// Clients that an earlier holder of a name has left behind must not pass to the next.
-	for _, name := range rules.NewlyHeld(before, after) {
-		if renamed[name] == "" {
-			renamed[name] = rules.Nobody
-		}
-	}
-	return leaving, renamed
+	return rules.Reassignments(e.lastNamed(before), after)
 }
 
 // reassignClients revokes the clients of the organisations that are leaving, and moves those of the renamed ones. It

@@ -211,6 +211,7 @@ func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry
 	}
 
 	e.openTrail()
+	e.openWrites()
 	e.retireLeaver(exec)
 	e.releaseUnusedIDs(exec.N, out)
 

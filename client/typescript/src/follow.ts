@@ -17,6 +17,7 @@ const QUIET_PERIOD = 1000;
 export const MAX_PREFIX = 1024;
 /** The stamp of a position that is not known to follow any rollback. */
 const BEFORE_ALL = "1".padStart(32, "0");
+export const POSITION = /^\d{1,19}(\.\d{1,9})?(@([0-9a-fA-F]{32})?)?$/;
 
 /** Runs work with a signal that is aborted once the iteration has ended, or has waited for too long. */
 export type Run = <T>(work: (signal: Signal) => Promise<T>) => Promise<T>;
@@ -28,7 +29,7 @@ function checked(position: string): string {
   return /[^0]/.test(stamp) || /^1(\.0)?$/.test(place) ? position : `${place}@${BEFORE_ALL}`;
 }
 
-function otherHistory(position: string, { next }: Page): OtherHistoryError {
+export function otherHistory(position: string, { next }: Page): OtherHistoryError {
   const [place = "", stamp = ""] = position.split("@");
   if (/[^0]/.test(stamp.slice(0, 16))) {
     return new OtherHistoryError(
@@ -59,10 +60,16 @@ export class Pager {
     readonly run: Run,
   ) {}
 
-  /** Asks a question that the replicas answer at once. */
-  async ask<T>(subject: number, op: Uint8Array, parse: (result: Uint8Array) => T, isShort?: (value: T) => boolean) {
+  /** Asks a question that the replicas do not hold back. */
+  async ask<T>(
+    subject: number,
+    op: Uint8Array,
+    parse: (result: Uint8Array) => T,
+    isShort?: (value: T) => boolean,
+    patience?: number,
+  ) {
     const attempt: Attempt<T> = async (endpoint, signal) => parse(await this.#askAt(endpoint, subject, op, signal));
-    const value = await this.#call(attempt, { declines: true });
+    const value = await this.#call(attempt, { declines: true, ...(patience ? { patience } : {}) });
     this.#judge({ useless: !!isShort?.(value) });
     return value;
   }
@@ -75,6 +82,12 @@ export class Pager {
   /** Returns the cursor that precedes all future items. */
   async now(): Promise<string> {
     return this.dated((await this.position()).next);
+  }
+
+  /** Throws if a position is not, or may not be, one of the current history. */
+  async check(position: string): Promise<void> {
+    const answer = await this.position(checked(position));
+    if (answer.state === PageState.OTHER_HISTORY) throw otherHistory(position, answer);
   }
 
   /** Returns a cursor for a position of the current history, which has no stamp if it follows a gap. */
@@ -140,7 +153,7 @@ export async function* follow<T>(
   topic = "",
 ): AsyncGenerator<(T | Gap)[], never> {
   let position = from === "now" ? await pager.now() : String(from);
-  if (!/^\d{1,19}(\.\d{1,9})?(@([0-9a-fA-F]{32})?)?$/.test(position)) {
+  if (!POSITION.test(position)) {
     throw new ConfigError(
       `a position must look like "12.3", or be "now" or the resume of an item, got "${printable(position)}"`,
     );
@@ -164,10 +177,7 @@ export async function* follow<T>(
 
 async function passGap(pager: Pager, position: string, end: Position): Promise<Gap> {
   const next = await pager.dated(end);
-  if (next !== resume(end)) {
-    // The date may be that of a rollback which has come after the gap was signed.
-    const answer = await pager.position(checked(position));
-    if (answer.state === PageState.OTHER_HISTORY) throw otherHistory(position, answer);
-  }
+  // The date may be that of a rollback which has come after the gap was signed.
+  if (next !== resume(end)) await pager.check(position);
   return { type: "gap", position: position.replace(/@.*/, ""), next, resume: next };
 }

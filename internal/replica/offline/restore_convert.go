@@ -17,6 +17,8 @@ func convert(e *execution.Engine) (warnings []string, err error) {
 		return nil, err
 	}
 
+	execution.RecordConversion(e)
+
 	if len(spaces) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the restore removes the spaces %q with their quotas, because a program "+
 			"would not enforce them; only its own rules will protect those entries", spaces))

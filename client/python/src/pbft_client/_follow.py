@@ -20,7 +20,7 @@ from ._turns import Turns
 _LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
 _QUIET_PERIOD = 1  # The same for a question about changes or a topic.
 MAX_PREFIX = 1024  # No prefix that the replicas accept is longer, nor is any topic.
-_POSITION = re.compile(r"[0-9]{1,19}(\.[0-9]{1,9})?(@([0-9a-fA-F]{32})?)?")
+POSITION = re.compile(r"[0-9]{1,19}(\.[0-9]{1,9})?(@([0-9a-fA-F]{32})?)?")
 _BEFORE_ALL = f"{1:032x}"  # The stamp of a position that is not known to follow any rollback.
 
 T = TypeVar("T")
@@ -32,7 +32,7 @@ def _checked(position: str) -> str:
     return position if stamp.strip("0") or plain in ("1", "1.0") else f"{plain}@{_BEFORE_ALL}"
 
 
-def _other_history(position: str, refusal: Page) -> OtherHistoryError:
+def other_history(position: str, refusal: Page) -> OtherHistoryError:
     plain, _, stamp = position.partition("@")
     if stamp[:16].strip("0"):
         return OtherHistoryError(
@@ -66,10 +66,15 @@ class Pager:
         self._turns = Turns()
 
     async def ask(
-        self, subject: Subject, op: bytes, parse: Callable[[bytes], T], is_short: Callable[[T], bool] = lambda _: False
+        self,
+        subject: Subject,
+        op: bytes,
+        parse: Callable[[bytes], T],
+        is_short: Callable[[T], bool] = lambda _: False,
+        patience: float | None = None,
     ) -> T:
-        """Ask a question that the replicas answer at once."""
-        value = await self._call(lambda to: self._ask_at(to, subject, op, parse), declines=True)
+        """Ask a question that the replicas do not hold back."""
+        value = await self._call(lambda to: self._ask_at(to, subject, op, parse), declines=True, patience=patience)
         self._judge(useless=is_short(value))
         return value
 
@@ -80,6 +85,12 @@ class Pager:
     async def now(self) -> str:
         """Return the cursor that precedes all future items."""
         return await self.dated((await self.position()).next)
+
+    async def check(self, position: str) -> None:
+        """Raise an error if a position is not, or may not be, one of the current history."""
+        answer = await self.position(_checked(position))
+        if answer.state == PageState.OTHER_HISTORY:
+            raise other_history(position, answer)
 
     async def dated(self, at: Position) -> str:
         """Return a cursor for a position of the current history, which has no stamp if it follows a gap."""
@@ -175,13 +186,13 @@ class Follower(Generic[T]):
             self._position = await self.pager.now()
 
         position = self._position
-        if not isinstance(position, str) or not _POSITION.fullmatch(position):
+        if not isinstance(position, str) or not POSITION.fullmatch(position):
             got = printable(repr(position))
             raise ConfigError(f'a position must look like "12.3", or be "now" or the resume of an item, got {got}')
 
         page = await self.pager.page(self._subject, _checked(position), self._topic)
         if page.state == PageState.OTHER_HISTORY:
-            raise _other_history(position, page)
+            raise other_history(position, page)
         if page.state == PageState.IDLE:
             return []
         if page.state == PageState.GAP:
@@ -193,9 +204,7 @@ class Follower(Generic[T]):
     async def _pass_gap(self, position: str, end: Position) -> Gap:
         resume = await self.pager.dated(end)
         if resume != end.resume:  # The date may be that of a rollback which has come after the gap was signed.
-            answer = await self.pager.position(_checked(position))
-            if answer.state == PageState.OTHER_HISTORY:
-                raise _other_history(position, answer)
+            await self.pager.check(position)
 
         self._position = resume
         return Gap(position.partition("@")[0], resume, resume)
