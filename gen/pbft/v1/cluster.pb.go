@@ -26,7 +26,7 @@ var File_pbft_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x16pbft/v1/evidence.proto\x1a\x16pbft/v1/founding.proto\x1a\x13pbft/v1/group.proto\x1a\x16pbft/v1/handover.proto\x1a\x15pbft/v1/history.proto\x1a\x14pbft/v1/mirror.proto\x1a\x15pbft/v1/program.proto\x1a\x12pbft/v1/read.proto\x1a\x13pbft/v1/space.proto2\xd7\a\n" +
+	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x15pbft/v1/entries.proto\x1a\x16pbft/v1/evidence.proto\x1a\x16pbft/v1/founding.proto\x1a\x13pbft/v1/group.proto\x1a\x16pbft/v1/handover.proto\x1a\x15pbft/v1/history.proto\x1a\x14pbft/v1/mirror.proto\x1a\x15pbft/v1/program.proto\x1a\x12pbft/v1/read.proto\x1a\x13pbft/v1/space.proto2\xa1\b\n" +
 	"\x0eClusterService\x126\n" +
 	"\x05Prove\x12\x15.pbft.v1.ProveRequest\x1a\x16.pbft.v1.ProveResponse\x12H\n" +
 	"\vSubmitGroup\x12\x1b.pbft.v1.SubmitGroupRequest\x1a\x1c.pbft.v1.SubmitGroupResponse\x12?\n" +
@@ -40,7 +40,8 @@ const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\x06Accuse\x12\x16.pbft.v1.AccuseRequest\x1a\x17.pbft.v1.AccuseResponse\x12E\n" +
 	"\n" +
 	"GetProgram\x12\x1a.pbft.v1.GetProgramRequest\x1a\x1b.pbft.v1.GetProgramResponse\x12?\n" +
-	"\bReadText\x12\x18.pbft.v1.ReadTextRequest\x1a\x19.pbft.v1.ReadTextResponse\x12;\n" +
+	"\bReadText\x12\x18.pbft.v1.ReadTextRequest\x1a\x19.pbft.v1.ReadTextResponse\x12H\n" +
+	"\vListEntries\x12\x1b.pbft.v1.ListEntriesRequest\x1a\x1c.pbft.v1.ListEntriesResponse\x12;\n" +
 	"\x06Mirror\x12\x16.pbft.v1.MirrorRequest\x1a\x17.pbft.v1.MirrorResponse0\x01\x12G\n" +
 	"\n" +
 	"KeyHistory\x12\x1a.pbft.v1.KeyHistoryRequest\x1a\x1b.pbft.v1.KeyHistoryResponse0\x01\x126\n" +
@@ -58,23 +59,25 @@ var file_pbft_v1_cluster_proto_goTypes = []any{
 	(*AccuseRequest)(nil),          // 8: pbft.v1.AccuseRequest
 	(*GetProgramRequest)(nil),      // 9: pbft.v1.GetProgramRequest
 	(*ReadTextRequest)(nil),        // 10: pbft.v1.ReadTextRequest
-	(*MirrorRequest)(nil),          // 11: pbft.v1.MirrorRequest
-	(*KeyHistoryRequest)(nil),      // 12: pbft.v1.KeyHistoryRequest
-	(*FoundRequest)(nil),           // 13: pbft.v1.FoundRequest
-	(*ProveResponse)(nil),          // 14: pbft.v1.ProveResponse
-	(*SubmitGroupResponse)(nil),    // 15: pbft.v1.SubmitGroupResponse
-	(*ListActsResponse)(nil),       // 16: pbft.v1.ListActsResponse
-	(*ListSpacesResponse)(nil),     // 17: pbft.v1.ListSpacesResponse
-	(*ReadHistoryResponse)(nil),    // 18: pbft.v1.ReadHistoryResponse
-	(*AttestHistoryResponse)(nil),  // 19: pbft.v1.AttestHistoryResponse
-	(*ListEvidenceResponse)(nil),   // 20: pbft.v1.ListEvidenceResponse
-	(*SubmitEvidenceResponse)(nil), // 21: pbft.v1.SubmitEvidenceResponse
-	(*AccuseResponse)(nil),         // 22: pbft.v1.AccuseResponse
-	(*GetProgramResponse)(nil),     // 23: pbft.v1.GetProgramResponse
-	(*ReadTextResponse)(nil),       // 24: pbft.v1.ReadTextResponse
-	(*MirrorResponse)(nil),         // 25: pbft.v1.MirrorResponse
-	(*KeyHistoryResponse)(nil),     // 26: pbft.v1.KeyHistoryResponse
-	(*FoundResponse)(nil),          // 27: pbft.v1.FoundResponse
+	(*ListEntriesRequest)(nil),     // 11: pbft.v1.ListEntriesRequest
+	(*MirrorRequest)(nil),          // 12: pbft.v1.MirrorRequest
+	(*KeyHistoryRequest)(nil),      // 13: pbft.v1.KeyHistoryRequest
+	(*FoundRequest)(nil),           // 14: pbft.v1.FoundRequest
+	(*ProveResponse)(nil),          // 15: pbft.v1.ProveResponse
+	(*SubmitGroupResponse)(nil),    // 16: pbft.v1.SubmitGroupResponse
+	(*ListActsResponse)(nil),       // 17: pbft.v1.ListActsResponse
+	(*ListSpacesResponse)(nil),     // 18: pbft.v1.ListSpacesResponse
+	(*ReadHistoryResponse)(nil),    // 19: pbft.v1.ReadHistoryResponse
+	(*AttestHistoryResponse)(nil),  // 20: pbft.v1.AttestHistoryResponse
+	(*ListEvidenceResponse)(nil),   // 21: pbft.v1.ListEvidenceResponse
+	(*SubmitEvidenceResponse)(nil), // 22: pbft.v1.SubmitEvidenceResponse
+	(*AccuseResponse)(nil),         // 23: pbft.v1.AccuseResponse
+	(*GetProgramResponse)(nil),     // 24: pbft.v1.GetProgramResponse
+	(*ReadTextResponse)(nil),       // 25: pbft.v1.ReadTextResponse
+	(*ListEntriesResponse)(nil),    // 26: pbft.v1.ListEntriesResponse
+	(*MirrorResponse)(nil),         // 27: pbft.v1.MirrorResponse
+	(*KeyHistoryResponse)(nil),     // 28: pbft.v1.KeyHistoryResponse
+	(*FoundResponse)(nil),          // 29: pbft.v1.FoundResponse
 }
 var file_pbft_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: pbft.v1.ClusterService.Prove:input_type -> pbft.v1.ProveRequest
@@ -88,25 +91,27 @@ var file_pbft_v1_cluster_proto_depIdxs = []int32{
 	8,  // 8: pbft.v1.ClusterService.Accuse:input_type -> pbft.v1.AccuseRequest
 	9,  // 9: pbft.v1.ClusterService.GetProgram:input_type -> pbft.v1.GetProgramRequest
 	10, // 10: pbft.v1.ClusterService.ReadText:input_type -> pbft.v1.ReadTextRequest
-	11, // 11: pbft.v1.ClusterService.Mirror:input_type -> pbft.v1.MirrorRequest
-	12, // 12: pbft.v1.ClusterService.KeyHistory:input_type -> pbft.v1.KeyHistoryRequest
-	13, // 13: pbft.v1.ClusterService.Found:input_type -> pbft.v1.FoundRequest
-	14, // 14: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
-	15, // 15: pbft.v1.ClusterService.SubmitGroup:output_type -> pbft.v1.SubmitGroupResponse
-	16, // 16: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
-	17, // 17: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
-	18, // 18: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
-	19, // 19: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
-	20, // 20: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
-	21, // 21: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
-	22, // 22: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
-	23, // 23: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
-	24, // 24: pbft.v1.ClusterService.ReadText:output_type -> pbft.v1.ReadTextResponse
-	25, // 25: pbft.v1.ClusterService.Mirror:output_type -> pbft.v1.MirrorResponse
-	26, // 26: pbft.v1.ClusterService.KeyHistory:output_type -> pbft.v1.KeyHistoryResponse
-	27, // 27: pbft.v1.ClusterService.Found:output_type -> pbft.v1.FoundResponse
-	14, // [14:28] is the sub-list for method output_type
-	0,  // [0:14] is the sub-list for method input_type
+	11, // 11: pbft.v1.ClusterService.ListEntries:input_type -> pbft.v1.ListEntriesRequest
+	12, // 12: pbft.v1.ClusterService.Mirror:input_type -> pbft.v1.MirrorRequest
+	13, // 13: pbft.v1.ClusterService.KeyHistory:input_type -> pbft.v1.KeyHistoryRequest
+	14, // 14: pbft.v1.ClusterService.Found:input_type -> pbft.v1.FoundRequest
+	15, // 15: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
+	16, // 16: pbft.v1.ClusterService.SubmitGroup:output_type -> pbft.v1.SubmitGroupResponse
+	17, // 17: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
+	18, // 18: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
+	19, // 19: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
+	20, // 20: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
+	21, // 21: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
+	22, // 22: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
+	23, // 23: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
+	24, // 24: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
+	25, // 25: pbft.v1.ClusterService.ReadText:output_type -> pbft.v1.ReadTextResponse
+	26, // 26: pbft.v1.ClusterService.ListEntries:output_type -> pbft.v1.ListEntriesResponse
+	27, // 27: pbft.v1.ClusterService.Mirror:output_type -> pbft.v1.MirrorResponse
+	28, // 28: pbft.v1.ClusterService.KeyHistory:output_type -> pbft.v1.KeyHistoryResponse
+	29, // 29: pbft.v1.ClusterService.Found:output_type -> pbft.v1.FoundResponse
+	15, // [15:30] is the sub-list for method output_type
+	0,  // [0:15] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -120,6 +125,7 @@ func file_pbft_v1_cluster_proto_init() {
 	file_pbft_v1_answer_proto_init()
 	file_pbft_v1_audit_proto_init()
 	file_pbft_v1_backup_proto_init()
+	file_pbft_v1_entries_proto_init()
 	file_pbft_v1_evidence_proto_init()
 	file_pbft_v1_founding_proto_init()
 	file_pbft_v1_group_proto_init()
