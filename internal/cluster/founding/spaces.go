@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/tenancy"
 )
 
-// storesWithSpaces lists the applications that are known to enforce spaces. The founders of another one can ask for them.
+// storesWithSpaces lists the applications that are known to enforce spaces. Other founders can ask for them.
 var storesWithSpaces = []string{"kv", "etcd"}
 
 // ownSpacesOf returns the value of own_spaces for the file of a new cluster, or "" if its organisations get no spaces.

@@ -41,7 +41,8 @@ func readVersioned(values map[string]string, placeholders bool) (*Settings, erro
 // newStrictReader returns a reader that knows the settings of the version that values name.
 func newStrictReader(values map[string]string) *strictReader {
 	version := versionsIn(values).Rules
-	r := &strictReader{rest: maps.Clone(values), knowsKeys: version >= KeysSince, knowsOwnSpaces: version >= OwnSpacesSince}
+	r := &strictReader{rest: maps.Clone(values), knowsKeys: version >= KeysSince}
+	r.knowsOwnSpaces = version >= OwnSpacesSince
 	if version >= OrganisationsSince && values[OrganisationsName] != "" {
 		r.owners = values[OrganisationsName]
 		delete(r.rest, OrganisationsName)
