@@ -94,16 +94,7 @@ func (s feedSource) Changes(ctx context.Context, wanted feed.Selection, from fee
 
 // Locate implements feed.Source.
 func (s feedSource) Locate(ctx context.Context, c feed.Cursor) (feed.Standing, error) {
-	answer, err := s.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, []byte(c.String()))
-	if err != nil {
-		return 0, err
-	}
-
-	standing, err := signedanswer.DecodeStanding(answer.GetResult())
-	if standing == feed.Foreign && c.IsDated() {
-		err = signedanswer.DecodeReused(answer.GetResult(), c.Position)
-	}
-	return standing, err
+	return mirror.Locate(ctx, s, c)
 }
 
 // newQuestion returns a question of a client that has confirmed the members itself, and so needs no proofs of them.

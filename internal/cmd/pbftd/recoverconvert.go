@@ -14,6 +14,7 @@ import (
 func setAgreed(c *config.Config, name, value string) error {
 	if name == "state_machine" && offline.Converts(c.StateMachine, strings.TrimSpace(value)) {
 		c.MaxBatch = min(c.MaxBatch, rules.MaxProgramBatch)
+		c.OwnSpaces = 0
 		if c.AppVersion == 0 {
 			c.AppVersion = apps.MaxVersion(nil, rules.ProgramApp)
 		}

@@ -76,6 +76,12 @@ const progressEvery = time.Second
 // so far. It returns nil only after it has sent the item of the kind End.
 func Run(ctx context.Context, src mirror.Source, r Request, send func([]Item) error) error {
 	src = impatient{Source: src}
+	if from := r.From.Checked(); from.IsDated() {
+		if _, err := mirror.Locate(ctx, src, from); err != nil {
+			return err
+		}
+	}
+
 	now, _, err := mirror.Now(ctx, src)
 	if err != nil {
 		return err

@@ -82,6 +82,20 @@ func MayPass(err error) bool {
 // Pauses returns the pauses between the attempts at a question or a copy.
 func Pauses() wait.Backoff { return wait.Backoff{First: 100 * time.Millisecond, Max: 5 * time.Second} }
 
+// Locate asks where a cursor stands. It fails if a rollback may have used the position of a dated one again.
+func Locate(ctx context.Context, src Asker, c feed.Cursor) (feed.Standing, error) {
+	answer, err := src.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, []byte(c.String()))
+	if err != nil {
+		return 0, err
+	}
+
+	standing, err := signedanswer.DecodeStanding(answer.GetResult())
+	if standing == feed.Foreign && c.IsDated() {
+		err = signedanswer.DecodeReused(answer.GetResult(), c.Position)
+	}
+	return standing, err
+}
+
 // Now returns the cursor that follows every write that has been answered so far, and the cluster's id.
 func Now(ctx context.Context, src Asker) (now feed.Cursor, cluster []byte, err error) {
 	answer, err := src.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, nil)
