@@ -142,9 +142,13 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	}
 
 	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name)
-	if hosts != nil { // Even a loopback host has no mark if it runs in another directory.
-		fmt.Fprintf(p.stdout, "Once all replicas have started, found the cluster:\n  %s -c %s found\n",
-			p.names.Other, escape.ShellWord(file))
+	found := fmt.Sprintf("%s -c %s found", p.names.Other, escape.ShellWord(file))
+	switch {
+	case !isLocal:
+		fmt.Fprintf(p.stdout, "Once all replicas have started, found the cluster:\n  %s\n", found)
+	case hosts != nil:
+		fmt.Fprintf(p.stdout, "Replicas that run outside %s lack its founding marks, and wait for \"%s\".\n",
+			escape.ShellWord(dir), found)
 	}
 	return p.emitCluster(file)
 }
