@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
@@ -35,9 +36,10 @@ func TestTheRecoveriesOfAReleaseGoOn(t *testing.T) {
 
 	t.Run("a halted survivor", func(t *testing.T) {
 		l := &lab{T: t, programs: programs, dir: filepath.Join(dir, "halted")}
-		l.output("pbftd recover seal --index 3 --accept-loss >3.vote")
+		flags := "--accept-loss --rollback " + time.Now().UTC().Format(time.RFC3339)
+		l.output("pbftd recover seal --index 3 " + flags + " >3.vote")
 		for i := range 3 {
-			l.output(fmt.Sprintf("pbftd recover seal data/3 --borrowed --index %d --accept-loss >%[1]d.vote", i))
+			l.output(fmt.Sprintf("pbftd recover seal data/3 --borrowed --index %d %s >%[1]d.vote", i, flags))
 		}
 		l.finishSeal("--accept-loss")
 		l.expectGreen()

@@ -13,6 +13,7 @@ import (
 // Only the phrases of other people's packages may change, when those packages do.
 var pinned = map[string]string{
 	"MissingRight":   "the %s right is missing",
+	"AddRight":       "; an administrator can add it with: pbft",
 	"NoOrderedReads": "REQUEST_KIND_READ needs rules_version 7: see docs/upgrade.md",
 	"KeysFull":       "IDEMPOTENCY_KEYS_FULL",
 	"KeyChanged":     ": if its key has been changed",

@@ -89,7 +89,7 @@ func TestThreeAdministratorsRemoveAFourthWhoResists(t *testing.T) {
 		admins := r.fourAdmins(t)
 		a, b, c, rogue := admins[0], admins[1], admins[2], admins[3]
 		alice := r.newActor(t, "alice")
-		a.wants(t, exitOK, "granted", "grant", "alice", alice.key)
+		a.wants(t, exitOK, "granted", "grant", "alice", alice.key, "--rights", "submit,read")
 
 		a.wants(t, exitOK, "begins", "member", "set", "admin_quorum=3")
 		rogue.wants(t, exitRefused, "is not yours", "submit", "x", "--client", a.ownID(t))
