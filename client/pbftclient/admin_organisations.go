@@ -247,7 +247,12 @@ func describeOwner(g *Grant, owner string, now GrantInfo) []string {
 	case g.Rights == 0 || owner == "":
 		return nil
 	case was != "" && was != owner:
-		return []string{fmt.Sprintf("move the name and those that it manages from the organisation %s to %s", was, owner)}
+		lines := []string{fmt.Sprintf("move the name and those that it manages from the organisation %s to %s", was, owner)}
+		if rules.EndingOf(g.Name) == owner {
+			lines = append(lines, fmt.Sprintf("warning: %s will answer for this name, even on its earlier receipts, and "+
+				"the name's key can write wherever @%[1]s can: confirm this with %[1]s", owner))
+		}
+		return lines
 	case owner == rules.Nobody:
 		return []string{"assign the client to no organisation, so that removing one never revokes it"}
 	}

@@ -40,6 +40,16 @@ func AuthorWarnings(from, to *config.Config, author, leaves string) (lines []str
 	}
 	warn("change the administrators",
 		slices.Concat(rules.Without(from.Admins, to.Admins), rules.Without(to.Admins, from.Admins))...)
+
+	// An administrator who changes sides can act as every client of the organisation that it joins.
+	renamed := Renamed(from, to)
+	var moved []string
+	for _, admin := range to.Admins {
+		if slices.Contains(from.Admins, admin) && is[admin] != cmp.Or(renamed[was[admin]], was[admin]) {
+			moved = append(moved, admin)
+		}
+	}
+	warn("move administrators between organisations", moved...)
 	return lines
 }
 

@@ -35,3 +35,22 @@ func TestOnlyAnOrganisationThatIsExpelledNeedNotConfirmAChange(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOrganisationMustConfirmTheAdministratorThatItIsGiven(t *testing.T) {
+	from := assemble(t, namedFounders(t, "north", "south", "east", "west"), nil).Config
+	to := *from
+	to.Organisations = strings.NewReplacer(from.Admins[0], from.Admins[3], from.Admins[3], from.Admins[0]).
+		Replace(from.Organisations)
+
+	want := []string{
+		"warning: north proposes to move administrators between organisations on behalf of west: confirm this with west",
+	}
+	if got := AuthorWarnings(from, &to, from.Admins[0], ""); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+
+	to.Organisations = strings.Replace(from.Organisations, "west=", "coast=", 1)
+	if got := AuthorWarnings(from, &to, from.Admins[0], ""); len(got) > 0 {
+		t.Errorf("a renaming moves nobody, but got %q", got)
+	}
+}

@@ -26,7 +26,8 @@ const Syntax = `  CLIENT: OPERATION           submit an operation; in double quo
   state [PREFIX]              list entries and timers
   space PREFIX WRITERS QUOTA  set a space, as in: space north/ anna,nils 4096
   org NAME [CLIENTS]          create an organisation, as in: org north anna,nils
-                              its administrator is the client admin/NAME;
+                              its administrator is the client admin/NAME, and it also
+                              has the clients whose names end in @NAME;
                               the name none takes clients out of their organisations
   rename OLD NEW              rename an organisation
   upgrade FILE [--language N] deploy another program, and keep the data

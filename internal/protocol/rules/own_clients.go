@@ -38,8 +38,8 @@ const (
 // The reason for refusing settings in which an organisation would answer for somebody else's clients, and its parts.
 const (
 	EndingsTaken Text = "an organisation's name must not be the ending of a client that is not its own, even a revoked " +
-		"one: %s; give the organisation another name in the same change, and first revoke any help desk that could " +
-		"take that one too"
+		"one: %s; choose another name, for which \"pbft org name\" renames an organisation, and first revoke any help " +
+		"desk that could take that one too"
 	EndingTaken Text = "%s is blocked by %s"
 	AndMore     Text = "%s and %d more"
 

@@ -29,6 +29,9 @@ type callers struct {
 	// labels holds, for each present organisation, what the system entries of its clients say. A sandbox has no list of
 	// the clients, so it cannot rewrite their system entries when it renames an organisation.
 	labels map[string]string
+
+	// endings holds the label of the first organisation that has had each name. Clients with that ending stay its own.
+	endings map[string]string
 }
 
 func newCallers(store *merkle.Store) *callers {
@@ -36,6 +39,7 @@ func newCallers(store *merkle.Store) *callers {
 		store:    store,
 		register: register.New(),
 		labels:   map[string]string{},
+		endings:  map[string]string{},
 		admins:   map[string]deployment.Identity{},
 	}
 }
@@ -70,7 +74,7 @@ func (c *callers) create(name string) error {
 
 	if c.labels[name] == "" {
 		c.ids().Follow(nil, []string{name})
-		c.labels[name] = "id " + c.ids().Of(name) // No other organisation has had this label.
+		c.setLabel(name, "id "+c.ids().Of(name)) // No other organisation has had this label.
 	}
 	c.moveAdmin(name, name)
 	return nil
@@ -90,7 +94,7 @@ func (s *Sandbox) RenameOrganisation(old, name string) error {
 	}
 
 	c.ids().Follow(map[string]string{old: name}, []string{name})
-	c.labels[name] = c.labels[old]
+	c.setLabel(name, c.labels[old])
 	delete(c.labels, old)
 
 	for label, admin := range c.admins { //maporder: each by itself
@@ -105,6 +109,11 @@ func (s *Sandbox) RenameOrganisation(old, name string) error {
 		c.admins[old] = deployment.Identity{Administrator: keyFor(old + " after " + admin.Administrator)}
 	}
 	return nil
+}
+
+func (c *callers) setLabel(name, label string) {
+	c.labels[name] = label
+	c.endings[name] = cmp.Or(c.endings[name], label)
 }
 
 func (c *callers) ids() deployment.OrganisationIDs { return deployment.OrganisationIDs{Store: c.store} }
@@ -136,7 +145,7 @@ func (c *callers) moveAdmin(label, organisation string) {
 func (c *callers) adopt(owners rules.Owners, admins []string) error {
 	for _, name := range owners.Names() {
 		if name != rules.Leaving {
-			c.labels[name] = name
+			c.setLabel(name, name)
 		}
 	}
 
@@ -156,7 +165,7 @@ func (c *callers) adopt(owners rules.Owners, admins []string) error {
 
 // OrganisationOf implements deployment.Host.
 func (c *callers) OrganisationOf(name string) string {
-	owner := c.register.OrganisationOf(name, c.store.Mark)
+	owner := cmp.Or(c.register.OrganisationOf(name, c.store.Mark), c.endings[rules.EndingOf(name)])
 	for organisation, label := range c.labels { //maporder: at most one matches
 		if label == owner {
 			return organisation
