@@ -166,10 +166,15 @@ func TestTheTrailRecordsASealAndARestore(t *testing.T) {
 		page, err := pbftv1.NewClusterServiceClient(c.Conn(0)).ListActs(t.Context(), &pbftv1.ListActsRequest{After: 1})
 		got := ""
 		for _, a := range page.GetActs() {
-			d := a.GetChanges()[len(a.GetChanges())-1]
+			changes := a.GetChanges()
+			if changes[len(changes)-1].GetName() == "floor" {
+				changes = changes[:len(changes)-1]
+				got += "with a floor, "
+			}
+			d := changes[len(changes)-1]
 			got += fmt.Sprintln(a.GetKind(), a.GetTimeUs() > 0, d.GetName(), d.GetBefore(), d.GetAfter())
 		}
-		if want := "seal true rules_version 0 3\nrestore true max_clients 10000 77\n"; got != want {
+		if want := "seal true rules_version 0 3\nwith a floor, restore true max_clients 10000 77\n"; got != want {
 			t.Errorf("the acts are %q (%v), want %q", got, err, want)
 		}
 	})

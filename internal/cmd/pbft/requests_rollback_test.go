@@ -192,13 +192,13 @@ func lastLine(t *testing.T, out string) (line logLine) {
 	return line
 }
 
-// refused is what an entrance returns for a position of another history.
+// refused is what a follower returns for a position of another history.
 const refused = "refused"
 
-// An entrance returns the first operation of the log from a position on, or refused.
-type entrance func(ctx context.Context, from string) string
+// A follower returns the first operation of the log from a position on, or refused.
+type follower func(ctx context.Context, from string) string
 
-// firstOverGRPC is like an entrance for a request of FollowService.
+// firstOverGRPC is like a follower for a request of FollowService.
 func firstOverGRPC(ctx context.Context, conn *grpc.ClientConn, in *pbftv1.FollowRequest) string {
 	stream := sure(pbftv1.NewFollowServiceClient(conn).Follow(ctx, in))
 	for {
@@ -214,13 +214,13 @@ func firstOverGRPC(ctx context.Context, conn *grpc.ClientConn, in *pbftv1.Follow
 }
 
 // entrances returns the ways in which a user can follow the log, and a connection to the proxy behind some of them.
-func (p *past) entrances(t *testing.T) (map[string]entrance, *grpc.ClientConn) {
+func (p *past) entrances(t *testing.T) (map[string]follower, *grpc.ClientConn) {
 	client, addr := p.connect(t), p.serveProxy(t, strings.TrimPrefix(p.alice, "--key="))
 	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
 	proxy := sure(grpc.NewClient(wire.Target(addr), append(wire.DialOptions(maxMessage), plain)...))
 	t.Cleanup(func() { _ = proxy.Close() })
 
-	return map[string]entrance{
+	return map[string]follower{
 		"pbft dump": func(_ context.Context, from string) string {
 			b := newTestbed("")
 			if b.main([]string{"dump", "-c", p.file, p.alice, "--from", from}) == exitFailed {
@@ -262,7 +262,7 @@ func (p *past) entrances(t *testing.T) (map[string]entrance, *grpc.ClientConn) {
 }
 
 // wantFirst checks what follows each position, at every entrance.
-func wantFirst(t *testing.T, entrances map[string]entrance, firsts map[string]string) {
+func wantFirst(t *testing.T, entrances map[string]follower, firsts map[string]string) {
 	t.Helper()
 	for name, first := range entrances { //maporder: each by itself
 		for from, want := range firsts { //maporder: each by itself

@@ -294,7 +294,7 @@ func (f *founder) writeState(
 		return err
 	}
 	if Converts(old.StateMachine, f.cfg.StateMachine) {
-		if done.Warnings, err = convert(e); err != nil {
+		if done.Warnings, err = convert(e, f.cfg.RulesVersion); err != nil {
 			return err
 		}
 	}
