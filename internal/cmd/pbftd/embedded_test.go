@@ -188,7 +188,7 @@ func TestCompareFindsWhereAClusterHasSplit(t *testing.T) {
 	seal := sealCommand(t, c)
 	expectRun(t, stock(), exitFailed, seal, `state_machine is "app", but this server runs only`)
 	expectRun(t, own(), exitOK, seal, "begin epoch 1 ")
-	expectRun(t, own(), exitOK, append(seal, "--replay"), "recover seal --replay >")
+	expectRun(t, own(), exitOK, append(seal, "--replay"), "recover seal --epoch 2 --replay --rollback ")
 
 	// Simulate a crash, which saves no effects. All replicas returned the same results, so only their votes show the
 	// split.
