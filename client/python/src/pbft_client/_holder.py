@@ -223,9 +223,11 @@ class Holder:
     async def _create(self, token: str, deadline: float) -> AtomicResult:
         """Create the key, and count the fencing number from the floor if the cluster has one."""
         count: Step = {"op": "add", "key": self._counter, "amount": 1}
+        floored = count.copy()
+        floored["from_floor"] = True
         free: Condition = {"key": self._key, "exists": False}
         try:
-            return await self._write([self._put(token), {**count, "from_floor": True}], free, deadline)
+            return await self._write([self._put(token), floored], free, deadline)
         except ApplicationError as error:
             # Only this answer shows that there is no floor, and only for now, since the rules may be raised any time.
             if not has_old_rules(error.outcome):
