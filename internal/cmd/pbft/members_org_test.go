@@ -18,9 +18,9 @@ import (
 )
 
 // consortium starts a cluster without names, and then names four organisations, three of which must approve.
-func consortium(t *testing.T) (r *running, north, south, east, west actor) {
+func consortium(t *testing.T, settings ...string) (r *running, north, south, east, west actor) {
 	t.Helper()
-	r = startSigned(t, "ckpt_interval: 8\nrules_version: 3")
+	r = startSigned(t, append(settings, "ckpt_interval: 8\nrules_version: 3")...)
 	all, args := r.fourAdmins(t), []string{"org", "name"}
 	for i, name := range []string{"north", "south", "east", "west"} {
 		args = append(args, fmt.Sprintf("%s=%d,%s", name, i, all[i].key))

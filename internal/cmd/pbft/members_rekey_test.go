@@ -76,7 +76,7 @@ func TestAChangeOfKeyLeavesASecretManagersFilesAlone(t *testing.T) {
 func TestApproversSeeWhatAProposalDoesNotSay(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		r, north, south, east, west := consortium(t)
+		r, north, south, east, west := consortium(t, "state_machine: kv")
 		shows := func(id, text string) {
 			t.Helper()
 			settleReplicas()

@@ -23,7 +23,7 @@ func TestEveryCommandThatReportsHasJSONAndEveryChangeADryRun(t *testing.T) {
 	clitest.RequireFlag(t, root, "dry-run", append(servers, "submit", "get", "sign", "outcome", "receipt", "verify",
 		"status", "dump", "backup", "backup verify", "key", "grants", "member list", "proposals", "ids", "certs", "token",
 		"audit", "evidence", "space list", "org list", "bench", "version", "put", "delete", "list", "program show",
-		"mirror", "add")...)
+		"mirror", "add", "history")...)
 }
 
 // json runs a command with --json, checks its exit code and the form of its output, and returns the first value.
