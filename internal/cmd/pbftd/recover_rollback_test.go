@@ -552,3 +552,34 @@ func TestThePlanOfARollbackCannotBeEditedOrRemoved(t *testing.T) {
 		j.finish(0, exitOK, "the replicas [0 1 2] agree")
 	})
 }
+
+func TestOnePartyConsultsItsOwnConfigurationToo(t *testing.T) {
+	longtest.Slow(t)
+	here := t.TempDir()
+	t.Chdir(here)
+	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
+		backup, old, own := j.path(0, "backup"), j.path(0, "state.yaml"), j.path(0, defaultConfig)
+		j.save(backup)
+		j.halt()
+		j.loseDisks(0, 1, 2, 3)
+		j.ok(configfile.Copy(own, old))
+		successor := publicOf(keyFrom(9))
+		writeText(t, own, strings.Replace(string(must(os.ReadFile(own))), publicOf(j.Admin), successor, 1))
+
+		flag := "--admin-key " + publicOf(j.Admin) + "," + successor
+		j.declines(0, flag, "restore", backup, "new", "--from", old)
+		runs(t, exitUsage, "missing.yaml", "recover", "restore", backup, "new", "--from", old, "-c", "missing.yaml")
+
+		// The file in the working directory counts whichever flag names the backup's, but there need not be one.
+		for _, name := range []string{"--config", "--from"} {
+			j.ok(configfile.Copy(own, defaultConfig))
+			runs(t, exitFailed, "according to "+defaultConfig, "recover", "restore", backup, "new", name, old)
+
+			writeText(t, defaultConfig, "nodes: [")
+			runs(t, exitOK, "cannot look for later revocations in", "recover", "restore", backup, t.TempDir(), name, old)
+
+			j.ok(os.Remove(defaultConfig))
+			runs(t, exitOK, "", "recover", "restore", backup, t.TempDir(), name, old)
+		}
+	})
+}

@@ -322,14 +322,44 @@ func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error 
 		return cli.Misused(fmt.Errorf("--%s applies to one host's vote, so it cannot be used with a directory", given[0]))
 	}
 
+	named := flags.Changed("config")
 	if err := cli.ReadEnv(flags, "config"); err != nil {
 		return err
 	}
 
 	r.file = backup
 	r.from = cmp.Or(r.from, r.config)
-	err := r.withBackup(&r.restoration, func(in *openBackup) error { return r.restoreCluster(&r.restoration, in, dir) })
+	own, err := r.otherConfigs(named)
+	if err != nil {
+		return err
+	}
+
+	err = r.withBackup(&r.restoration, func(in *openBackup) error {
+		files := append([]*config.Config{in.from}, own...)
+		in.evidence = r.evidenceIn(dataDirs(files), files...)
+		return r.restoreCluster(&r.restoration, in, dir)
+	})
 	return r.explainRevivals(err, "nothing was created")
+}
+
+// otherConfigs returns the configurations that may be later than the backup's: that of -c, and the one in the working
+// directory. A restore by one party needs neither, so they may be missing unless the operator has named them.
+func (r *recovery) otherConfigs(named bool) (files []*config.Config, err error) {
+	for _, name := range slices.Compact([]string{r.config, defaultConfig}) {
+		if name == r.from {
+			continue
+		}
+
+		switch file, err := config.Load(name); {
+		case err == nil:
+			files = append(files, file)
+		case named && name == r.config:
+			return nil, cli.BadConfig(err)
+		case !errors.Is(err, os.ErrNotExist):
+			r.warnAll([]string{fmt.Sprintf("cannot look for later revocations in %s: %v", name, err)})
+		}
+	}
+	return files, nil
 }
 
 func (r *recovery) restore(planned plan, in *openBackup) error {

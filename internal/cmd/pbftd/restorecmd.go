@@ -137,7 +137,6 @@ func (b *openBackup) explain(err error) error {
 // restoreCluster creates all the files of a new cluster in dir.
 func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) error {
 	b.plan = newRollbackPlan(cmp.Or(r.at, present()), r.bar)
-	b.evidence = r.evidenceIn(dataDirs(b.from), b.from)
 	if r.dryRun {
 		return p.rehearseCluster(r, b, dir)
 	}
@@ -178,11 +177,13 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	return p.emitRestored(r, b, done, new(clusterAsJSON(filepath.Join(dir, defaultConfig), next)))
 }
 
-// dataDirs returns the directories in which the replicas of a configuration would have their data on this machine.
-func dataDirs(c *config.Config) (dirs []string) {
-	for i := range c.Nodes {
-		if dir, err := c.LocateData(i); err == nil {
-			dirs = append(dirs, dir)
+// dataDirs returns the directories in which the replicas of some configurations would have their data on this machine.
+func dataDirs(files []*config.Config) (dirs []string) {
+	for _, c := range files {
+		for i := range c.Nodes {
+			if dir, err := c.LocateData(i); err == nil && !slices.Contains(dirs, dir) {
+				dirs = append(dirs, dir)
+			}
 		}
 	}
 	return dirs

@@ -63,4 +63,8 @@ var rollbackMutations = []mutation{
 		patches: []patch{
 			{"internal/etcd/app/rollback.go", "from+leastRise+max(floor-then, 0)", "from+leastRise"},
 		}},
+	{id: "rb12", what: "a restore by one party consults only the backup's configuration",
+		pkg: commandPackage, scenario: "TestOnePartyConsultsItsOwnConfigurationToo", says: noVote, patches: []patch{
+			{commandPackage + "/recovercmd.go", "[]*config.Config{in.from}, own...)", "[]*config.Config{in.from}, own[:0]...)"},
+		}},
 }
