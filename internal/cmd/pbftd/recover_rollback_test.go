@@ -583,3 +583,46 @@ func TestOnePartyConsultsItsOwnConfigurationToo(t *testing.T) {
 		}
 	})
 }
+
+func TestFinishNamesTheRevokedKeysThatComeBack(t *testing.T) {
+	longtest.Slow(t)
+	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
+		stolen, earlier, brief := keyFrom(1), keyFrom(2), keyFrom(3)
+		j.ok(j.give("laptop", stolen, readWrite), j.give("desk", earlier, readWrite), j.give("desk", nil, 0))
+		j.setAdmins("1", j.Admin, keyFrom(9))
+		backup := j.path(0, "backup")
+		j.save(backup)
+		j.ok(j.give("laptop", nil, 0), j.give("guest", brief, readWrite), j.give("guest", nil, 0))
+		j.setAdmins("1", j.Admin)
+		j.halt()
+		j.loseDisks(1, 2, 3)
+
+		finish := func(i int, flags ...string) string {
+			votes := must(filepath.Glob(filepath.Join(j.dir, "*", "vote")))
+			b := newTestbed(0, untilEnd)
+			code := b.main(slices.Concat([]string{"recover", "finish", "-c", j.path(i, defaultConfig)}, votes, flags))
+			report := strings.ReplaceAll(b.stderr.String(), "'", "")
+			if code != exitOK || !strings.Contains(report, publicOf(stolen)) || !strings.Contains(report, " revoke laptop\n") ||
+				strings.Contains(report, "desk") || strings.Contains(report, "guest") {
+				t.Errorf("host %d: exit code %d, want 0 and the command that revokes only laptop:\n%s", i, code, report)
+			}
+			return report
+		}
+
+		// Host 0 is outvoted, and also differs in the administrators.
+		report := j.vote(1, "", "restore", backup)
+		j.followers(report, backup, 2, 3)
+		args := j.printedAfter(report, "Those that have not voted yet run:")
+		args[1] = backup
+		j.keepOut(0, stolen, args...)
+		if report := finish(1); !strings.Contains(report, "it bars other keys") {
+			t.Errorf("want both differences of the vote:\n%s", report)
+		}
+
+		// Without its vote, only its own data tells.
+		j.ok(os.Remove(j.path(0, "vote")), os.RemoveAll(filepath.Join(j.Config.DataDir, "recovering", "0")))
+		if report := finish(0, "--fetch"); !strings.Contains(report, "the administrator "+publicOf(keyFrom(9))) {
+			t.Errorf("want a warning about the administrator:\n%s", report)
+		}
+	})
+}

@@ -1,12 +1,14 @@
 package pbftd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
@@ -120,6 +122,90 @@ func (r *recovery) reviewAgain(mine *ballot) error {
 			newRollbackPlan(present(), mine.plan.barred()).flags(), r.here)
 	}
 	return nil
+}
+
+// warnOfRevivals names the keys that come back with the state of a quorum, although this host's data or a member's vote
+// says that they were revoked. Neither stops the host: a vote may lie, and the quorum can run without this host.
+func (r *recovery) warnOfRevivals(latest, voters []*ballot, won, mine *ballot) {
+	settled := map[string]bool{}
+	for _, key := range won.plan.barred() {
+		settled[key] = true
+	}
+
+	hasState := mine != nil && mine.matches(won)
+	if !hasState && won.plan.rollsBack() { // Any other host has compared that state with its data before it voted.
+		v := r.evidenceIn([]string{r.live}, r.own)
+		if mine != nil {
+			v.Keep = mine.pending.Kept
+		}
+		for _, revival := range v.Foresee(won.next, won.plan.Of, lastBatchOf(voters), won.plan.barred()) {
+			settled[revival.Key] = true
+			r.warnAll([]string{fmt.Sprintf("%v, but these votes bring it back. Once the cluster is up, %s",
+				revival, r.repairFor(revival))})
+		}
+	}
+
+	holders := sync.OnceValue(r.stagedHolders)
+	for _, b := range latest {
+		var unknown []string
+		for _, key := range b.plan.barred() {
+			if settled[key] {
+				continue
+			}
+
+			if name, isHeld := holders()[key]; isHeld {
+				r.warnAll([]string{fmt.Sprintf("replica %d has voted to bar the key %s of client %+q, which keeps its access. "+
+					"If that operator confirms that the key was revoked, %s",
+					b.replica, key, name, r.repairFor(offline.Revival{Role: offline.Client, Name: name}))})
+			} else if !hasState {
+				unknown = append(unknown, key)
+			}
+		}
+
+		if len(unknown) > 0 {
+			const most = 10 // A vote can bar thousands.
+			r.warnAll([]string{fmt.Sprintf("replica %d has voted to bar keys that these votes do not, %d in all, such as %s. "+
+				"If that operator confirms that they were revoked, an administrator looks them up with \"%s grants\", and "+
+				"runs for each client:\n  %[4]s revoke NAME",
+				b.replica, len(unknown), strings.Join(unknown[:min(len(unknown), most)], ", "), r.names.Other)})
+		}
+	}
+}
+
+// lastBatchOf returns the last batch of the old history in a quorum's state. The voters only claim it, so it takes the
+// median, which the faulty ones cannot choose.
+func lastBatchOf(voters []*ballot) uint64 {
+	var claims []uint64
+	for _, b := range voters {
+		claims = append(claims, b.reach.executed)
+	}
+	slices.Sort(claims)
+	return claims[len(claims)/2]
+}
+
+// stagedHolders returns the names of the clients in the state that this host has prepared, by their keys.
+func (r *recovery) stagedHolders() map[string]string {
+	grants, _ := offline.StagedGrants(r.staged) // A host that fetches needs no state, and install reports any damage.
+	names := map[string]string{}
+	for _, g := range grants {
+		names[crypto.FormatPublicKey(g.Key[:])] = g.Name
+	}
+	return names
+}
+
+// repairFor says how to take a key away again in the running cluster.
+func (r *recovery) repairFor(revival offline.Revival) string {
+	switch revival.Role {
+	case offline.Administrator:
+		return fmt.Sprintf("the administrators propose their list without it:\n  %s member set admins=KEY,KEY,...",
+			r.names.Other)
+	case offline.Replica:
+		return fmt.Sprintf("an administrator proposes the replica's current key:\n  %s member key %s %s",
+			r.names.Other, revival.Name, escape.ShellWord(cmp.Or(revival.Successor, "KEY")))
+	case offline.Client:
+	}
+	return fmt.Sprintf("an administrator runs:\n  %s revoke %s",
+		r.names.Other, escape.Printable(escape.ShellWord(revival.Name)))
 }
 
 // reportRollback says what a rollback does, and who will have access. file is the new cluster's configuration.

@@ -169,6 +169,7 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 
 	r.warnOfOwnDamage()
 	r.reportTrust(c, voters)
+	r.warnOfRevivals(r.latestOfMembers(all, won, mine), voters, won, mine)
 	r.warnOfMissingRollback(c, won, ruling.Losses)
 	if len(ruling.Losses) > 0 {
 		fmt.Fprintln(r.stderr, "warning:", describeLosses(ruling.Losses))
@@ -317,6 +318,9 @@ func (b *ballot) against(mine *ballot) string {
 	case b.plan.Settings == mine.plan.Settings && b.plan.rollbackPlan != mine.plan.rollbackPlan:
 		return b.plan.against(mine.plan.rollbackPlan)
 	case b.plan != mine.plan:
+		if b.plan.rollbackPlan != mine.plan.rollbackPlan {
+			lines = append(lines, "besides, "+b.plan.against(mine.plan.rollbackPlan))
+		}
 		return "it was made with other flags, and compared with this host's vote it would: " + strings.Join(lines, "; ")
 	}
 	return "it is for another state, " + b.state.State.Hex()

@@ -104,12 +104,24 @@ type review struct {
 	noted    map[string]bool
 }
 
+func newReview(o *Outcome) *review {
+	return &review{Outcome: o, revivals: map[string]Revival{}, noted: map[string]bool{}}
+}
+
+// sorted returns the revivals in the order of their roles and keys.
+func (r *review) sorted() (all []Revival) {
+	for _, id := range slices.Sorted(maps.Keys(r.revivals)) {
+		all = append(all, r.revivals[id])
+	}
+	return all
+}
+
 func (v Evidence) review(o *Outcome, records []record) (warnings []string, err error) {
 	if err := v.checkTime(o, records); err != nil {
 		return nil, err
 	}
 
-	r := &review{Outcome: o, revivals: map[string]Revival{}, noted: map[string]bool{}}
+	r := newReview(o)
 	for _, record := range records {
 		r.compareRecord(record)
 	}
@@ -119,8 +131,7 @@ func (v Evidence) review(o *Outcome, records []record) (warnings []string, err e
 	r.noteDropped(records)
 
 	var open []Revival
-	for _, id := range slices.Sorted(maps.Keys(r.revivals)) {
-		revival := r.revivals[id]
+	for _, revival := range r.sorted() {
 		if slices.Contains(v.Keep, revival.Key) {
 			r.warnings = append(r.warnings, revival.String()+", but you have chosen to keep it")
 		} else {

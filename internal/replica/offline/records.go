@@ -310,6 +310,61 @@ func (v Evidence) ReviewStaged(dir string, cluster crypto.ClusterID, last uint64
 	return err
 }
 
+// StagedGrants returns the grants that are in force in the state that a recovery has prepared in dir.
+func StagedGrants(dir string) ([]request.Grant, error) {
+	i, err := storage.Inspect(dir, execution.Expendable)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = i.Close() }() // Nothing has been written.
+	e, _, err := openHistory(i)
+	if err != nil {
+		return nil, err
+	}
+	return grantsInForce(e), nil
+}
+
+// Foresee returns the keys that a rollback brings back, for a host that has yet to fetch its state. That state ends
+// with batch last of the given cluster, so the beginning of each record's audit trail stands in for it.
+func (v Evidence) Foresee(next *config.Config, cluster crypto.ClusterID, last uint64, barred []string) []Revival {
+	v.Newer = nil
+	records, _ := v.read(cluster) // Only a named record can make it fail.
+
+	r := newReview(nil)
+	for _, x := range records {
+		kept := actsUpTo(x.acts, cluster, last)
+		r.Outcome = &Outcome{Config: next, barred: barred, past: past{cluster: cluster, last: last, acts: kept}}
+		for name, g := range powersAfter(kept).grants { //maporder: the revivals are sorted
+			if key, err := crypto.ParsePublicKey(g.key); err == nil && !slices.Contains(barred, g.key) {
+				r.Grants = append(r.Grants, request.Grant{Name: name, Key: request.Key(key)})
+			}
+		}
+		r.compareRecord(x)
+	}
+	return slices.DeleteFunc(r.sorted(), func(x Revival) bool { return x.Lacking || slices.Contains(v.Keep, x.Key) })
+}
+
+// actsUpTo returns the acts of a trail that the state after batch last of a cluster has too.
+func actsUpTo(acts []request.Act, cluster crypto.ClusterID, last uint64) []request.Act {
+	began := slices.IndexFunc(acts, func(a request.Act) bool { return restoreIn(a).After == crypto.Digest(cluster).Hex() })
+	for i := began + 1; i < len(acts); i++ {
+		if acts[i].Batch > last || acts[i].Kind == request.ActRestore {
+			return acts[:i]
+		}
+	}
+	return acts
+}
+
+// restoreIn returns the ids of the clusters before and after an act. They are empty unless it is a restore.
+func restoreIn(a request.Act) request.Difference {
+	for _, d := range a.Changes {
+		if a.Kind == request.ActRestore && d.Name == "cluster_id" {
+			return d
+		}
+	}
+	return request.Difference{}
+}
+
 // loadBackup returns an engine that holds the state of a backup in memory. It verifies the whole state first, because
 // anybody can append forged pieces to a genuine header until they fill the memory.
 func loadBackup(r io.ReaderAt, from *config.Config) (*execution.Engine, error) {

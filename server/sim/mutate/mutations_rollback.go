@@ -67,4 +67,9 @@ var rollbackMutations = []mutation{
 		pkg: commandPackage, scenario: "TestOnePartyConsultsItsOwnConfigurationToo", says: noVote, patches: []patch{
 			{commandPackage + "/recovercmd.go", "[]*config.Config{in.from}, own...)", "[]*config.Config{in.from}, own[:0]...)"},
 		}},
+	{id: "rb13", what: "finish is silent about the revoked keys that come back",
+		pkg: commandPackage, scenario: "TestFinishNamesTheRevokedKeysThatComeBack", says: "revokes only laptop",
+		patches: []patch{
+			{commandPackage + "/recoverfinish.go", "r.warnOfRevivals(r.latestOfMembers(all, won, mine), voters, won, mine)", ""},
+		}},
 }
