@@ -626,3 +626,36 @@ func TestFinishNamesTheRevokedKeysThatComeBack(t *testing.T) {
 		}
 	})
 }
+
+func TestAnIDServesOnlyUntilThisHostHasFinished(t *testing.T) {
+	longtest.Slow(t)
+	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
+		backup, old := j.path(0, "backup"), j.path(0, "old.yaml")
+		j.ok(configfile.Copy(j.path(0, defaultConfig), old))
+		j.save(backup)
+		j.halt()
+		report := j.vote(0, "", "restore", backup)
+		j.followers(report, backup, 1, 2, 3)
+		j.startAgain()
+		j.halt()
+
+		// Host 0 has kept only its record, and host 1 only its data.
+		saved := j.printedAfter(report, "Those that have not voted yet run:")
+		saved[1] = backup
+		j.loseDisks(0)
+		for _, dir := range []string{j.path(1, ""), j.Config.DataDir, filepath.Dir(j.Keys[1]), j.DataDir(1)} {
+			for _, name := range must(filepath.Glob(filepath.Join(dir, "voted-*-1"))) {
+				j.ok(os.Remove(name))
+			}
+		}
+		for i := range 2 {
+			file := j.path(i, defaultConfig)
+			writeText(t, file, string(must(os.ReadFile(old))))
+			runs(t, exitUsage, "leave out --id", slices.Concat([]string{"recover", "-c", file}, saved, []string{rollBack})...)
+			j.vote(i, "", "restore", backup)
+		}
+
+		j.declines(0, "begin again without --id", "restore", backup, "--rollback=2027-01-01T00:00:00Z")
+		j.declines(2, "begin again with --rollback now", "seal", "--rollback=2027-01-01T00:00:00Z")
+	})
+}

@@ -273,9 +273,12 @@ its series with --base.`,
 		_, _ = rand.Read(planned.Cluster[:]) // never fails
 		putTimeInID(&planned.Cluster, cmp.Or(r.at, present()))
 		copy(planned.Cluster[:], *id)
-		if (*id != nil && len(*id) != len(planned.Cluster)) || planned.Cluster == r.own.ClusterID ||
-			slices.Contains(r.own.FormerIDs, planned.Cluster) {
-			return cli.Misused(fmt.Errorf("--id must be 64 hexadecimal digits that no cluster has used, got %x", *id))
+		if err := r.useRecordOf(planned.Cluster); err != nil {
+			return err
+		}
+		if (*id != nil && len(*id) != len(planned.Cluster)) || r.knowsCluster(planned.Cluster) {
+			return cli.Misused(fmt.Errorf("--id must be 64 hexadecimal digits that no cluster has used, got %x; to begin "+
+				"another restore, leave out --id, and send the others the command that this prints", *id))
 		}
 
 		at, isDrawn := timeInID(planned.Cluster)
@@ -300,6 +303,12 @@ its series with --base.`,
 		return jointly(cmd, args)
 	}
 	return cmd
+}
+
+// knowsCluster reports whether this host knows that a cluster has had an id. r.record must be that of the id.
+func (r *recovery) knowsCluster(id crypto.ClusterID) bool {
+	isInFile := id == r.own.ClusterID || slices.Contains(r.own.FormerIDs, id)
+	return isInFile || r.held.Cluster == id || r.record.Finished > 0
 }
 
 // restoreAlone creates a whole cluster in dir from a backup.

@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -161,7 +162,17 @@ func (v Evidence) checkTime(o *Outcome, records []record) error {
 	for _, record := range records {
 		lastUS = max(lastUS, record.rollback.TimeUS)
 	}
-	return CheckTime(o.Time, time.UnixMicro(lastUS), v.Now())
+	err := CheckTime(o.Time, time.UnixMicro(lastUS), v.Now())
+	if !errors.Is(err, errBeginAgain) {
+		return err
+	}
+
+	// A cluster may have run under the id that came with a restore's time.
+	how := "with --rollback now"
+	if o.Config.ClusterID != o.past.cluster {
+		how = "without --id and --rollback"
+	}
+	return fmt.Errorf("%w %s, and send the others the command that this prints", err, how)
 }
 
 // note adds a warning, unless another record has said the same.

@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -63,23 +64,25 @@ func (s basis) doubt() string {
 // The floor must rise by more than any counter has since then, so whoever proposes t must not be able to take away
 // more than half of that time. A floor from the future would lie above that of the next rollback.
 func CheckTime(t, last, now time.Time) error {
-	const remedy = "begin again with --rollback now, and send the others the command that this prints"
 	switch {
 	case t.After(now):
 		return fmt.Errorf("the rollback's time, %s, is ahead of this host's clock, which shows %s: correct whichever "+
 			"clock is wrong, or wait", FormatTime(t), FormatTime(now))
 	case now.Sub(t) > maxAge:
-		return fmt.Errorf("the rollback's time, %s, is over a day old by this host's clock, which shows %s: %s",
-			FormatTime(t), FormatTime(now), remedy)
+		return fmt.Errorf("the rollback's time, %s, is over a day old by this host's clock, which shows %s: %w",
+			FormatTime(t), FormatTime(now), errBeginAgain)
 	case !now.After(last):
 		return fmt.Errorf("the last rollback, at %s, is not in the past by this host's clock, which shows %s, so "+
 			"numbers would repeat: correct the clock, or wait", FormatTime(last), FormatTime(now))
 	case !t.After(last) || t.Sub(last) < now.Sub(t):
 		return fmt.Errorf("the rollback's time, %s, is nearer to the last rollback, at %s, than to this host's clock, "+
-			"so numbers could repeat: %s", FormatTime(t), FormatTime(last), remedy)
+			"so numbers could repeat: %w", FormatTime(t), FormatTime(last), errBeginAgain)
 	}
 	return nil
 }
+
+// errBeginAgain ends the errors that only a new time mends. How to choose one depends on the command.
+var errBeginAgain = errors.New("begin again")
 
 // FormatTime returns the time of a rollback as the commands show and take it.
 func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }

@@ -72,4 +72,9 @@ var rollbackMutations = []mutation{
 		patches: []patch{
 			{commandPackage + "/recoverfinish.go", "r.warnOfRevivals(r.latestOfMembers(all, won, mine), voters, won, mine)", ""},
 		}},
+	{id: "rb14", what: "a host votes for the id of a restore that it has finished",
+		pkg: commandPackage, scenario: "TestAnIDServesOnlyUntilThisHostHasFinished", says: "leave out --id",
+		patches: []patch{
+			{commandPackage + "/recovercmd.go", " || r.record.Finished > 0", ""},
+		}},
 }
