@@ -106,7 +106,8 @@ func (s *Server) follow(ctx context.Context, part feed.Selection, from feed.Curs
 	// A replica that has yet to fetch the state knows of no rollback, so the first page is the time to look again.
 	unsure := from.IsDated()
 	if unsure {
-		if _, err := s.lastRollback(ctx, from); err != nil {
+		last, err := s.lastRollback(ctx, from)
+		if err != nil && (last.Happened() || !errors.Is(err, feed.ErrOtherHistory)) {
 			return err
 		}
 	}

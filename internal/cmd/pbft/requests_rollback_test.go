@@ -362,3 +362,30 @@ func TestAFollowerContinuesAfterAGapUntilTheNextRollback(t *testing.T) {
 		}
 	})
 }
+
+func TestAPositionThatIsDatedInAnotherHistoryIsRefused(t *testing.T) {
+	longtest.Slow(t)
+	testport.SimulateAt(t, withFloor, func(t *testing.T) {
+		p := startPast(t, 10)
+		kept := p.write(t, "kept", 0)
+		p.write(t, "later", 24)
+		_, later, _ := p.saved(t)
+
+		// The cluster has had no rollback, but a drill may have.
+		entrances, _ := p.entrances(t)
+		wantFirst(t, entrances, map[string]string{fmt.Sprintf("%s@%032x", kept.Position, withFloor.UnixMicro()): refused})
+
+		p.goBack(t, true)
+		lost := p.write(t, "lost", 2)
+		advice := strings.Fields(p.want(t, exitFailed, "dump", "--from", lost.Position))
+		dated := advice[len(advice)-1]
+		p.wants(t, exitOK, "put lost 1", "dump", "--from", dated)
+
+		// The later backup has other batches with those numbers.
+		p.backup = later
+		p.goBack(t, true)
+		entrances, _ = p.entrances(t)
+		wantFirst(t, entrances, map[string]string{dated: refused, kept.Position: "put kept 1"})
+		p.wants(t, exitFailed, "another history", "history", "lost", "--from", dated)
+	})
+}

@@ -659,3 +659,30 @@ func TestAnIDServesOnlyUntilThisHostHasFinished(t *testing.T) {
 		j.declines(2, "begin again with --rollback now", "seal", "--rollback=2027-01-01T00:00:00Z")
 	})
 }
+
+func TestARestoreWarnsOfPositionsThatAnEarlierOneHasUsed(t *testing.T) {
+	longtest.Slow(t)
+	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
+		early, late, old := j.restoreEarlierOfTwo()
+		const warning = "plain position"
+		j.vote(0, warning, "restore", late, "--from", old)
+		if report := j.vote(0, "", "restore", early, "--from", old); strings.Contains(report, warning) {
+			t.Errorf("the new cluster refuses those positions itself, but the report warns:\n%s", report)
+		}
+	})
+}
+
+// restoreEarlierOfTwo takes two backups, restores the first, and stops the new cluster. It returns the names of the
+// backups and of their configuration.
+func (j *joint) restoreEarlierOfTwo() (early, late, old string) {
+	early, late, old = j.path(0, "early"), j.path(0, "late"), j.path(0, "old.yaml")
+	j.ok(configfile.Copy(j.path(0, defaultConfig), old), j.give("laptop", keyFrom(1), readWrite))
+	j.save(early)
+	j.ok(j.give("web", keyFrom(2), readWrite))
+	j.save(late)
+	j.halt()
+	j.followers(j.vote(0, "", "restore", early), early, 1, 2, 3)
+	j.startAgain()
+	j.halt()
+	return early, late, old
+}

@@ -42,11 +42,19 @@ func Dated(p Position, last rollback.Record) Cursor {
 
 // Reused returns an error if the cursor is dated, and a rollback since then may have used its position again.
 func (c Cursor) Reused(last rollback.Record) *ReusedError {
-	if !c.IsDated() || !last.Happened() || c.Seen() <= last.First || c.Stamp.TimeUS == last.TimeUS {
+	if !c.IsDated() || c.Seen() == 0 || c.Stamp.TimeUS == last.TimeUS {
 		return nil
 	}
 
 	limit := Cursor{Position: Position{Batch: last.First + 1}, Stamp: Stamp{TimeUS: last.TimeUS}}
+	if !last.Happened() || c.Seen() <= last.First {
+		if c.Stamp.TimeUS == beforeAll {
+			return nil
+		}
+
+		// This history has never dated such a position, so another one has, which may have left it at any batch.
+		limit.Batch = 1
+	}
 	return &ReusedError{At: c.Position, Limit: limit}
 }
 

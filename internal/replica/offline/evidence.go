@@ -249,6 +249,12 @@ func (r *review) compareRecord(x record) {
 			"\"pbft bump-revision %d\"", x.revision, r.Revision, x.revision-r.Revision+1_000_000_000)
 	}
 
+	// The state cannot depend on this record, so it knows nothing of a rollback that went back further than its own.
+	if x.rollback.Happened() && x.rollback.First < r.past.rollback.Then(0, r.past.last).First {
+		r.note(x.name, "an earlier recovery has used the batches after %d for other requests; the new cluster cannot "+
+			"tell, so whoever follows a feed from a plain position must begin afresh", x.rollback.First)
+	}
+
 	later, whole := r.laterActs(x)
 	if !whole && x.cluster == r.past.cluster && x.last <= r.past.last {
 		return

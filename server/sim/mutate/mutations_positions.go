@@ -34,4 +34,8 @@ var positionMutations = []mutation{
 		scenario: fencesDiffer, says: repeatedNumbers, patches: []patch{
 			{kvPackage + "/lock_terms.go", "FromFloor: true", "FromFloor: false"},
 		}},
+	{id: "ps6", what: "a date from another history is valid before the first rollback", pkg: entrancesPackage,
+		scenario: "TestAPositionThatIsDatedInAnotherHistoryIsRefused", says: notRefused, patches: []patch{
+			{datesFile, "if c.Stamp.TimeUS == beforeAll {", "if true {"},
+		}},
 }
