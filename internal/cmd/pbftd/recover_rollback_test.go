@@ -686,3 +686,39 @@ func (j *joint) restoreEarlierOfTwo() (early, late, old string) {
 	j.halt()
 	return early, late, old
 }
+
+func TestAnOutvotedHostFollowsASecondRestore(t *testing.T) {
+	longtest.Slow(t)
+	withPresent(t, "kv", rules.Latest, func(_ *testing.T, j *joint) {
+		early, late, old := j.restoreEarlierOfTwo()
+		for i := range 4 {
+			j.ok(os.Remove(j.path(i, "vote")))
+		}
+		restore := func(backup string) (args []string) {
+			time.Sleep(time.Minute)
+			args = j.printedAfter(j.vote(0, "", "restore", backup, "--from", old), "Those that have not voted yet run:")
+			args[1] = backup
+			args[slices.Index(args, "OLD-CONFIG")] = old
+			for i := 1; i < 3; i++ {
+				j.vote(i, "", args...)
+			}
+			return args
+		}
+
+		// A quorum votes for a restore, but gives it up for another.
+		var abandoned []byte
+		restore(early)
+		for i := range 3 {
+			abandoned = append(abandoned, must(os.ReadFile(j.path(i, "vote")))...)
+		}
+		writeText(j.t, j.path(3, "abandoned"), string(abandoned))
+
+		j.vote(3, "", append(restore(late), "--bar-key", publicOf(keyFrom(1)))...)
+		j.finish(3, exitFailed, "To follow the quorum, add --fetch")
+		j.ok(os.Remove(j.path(3, "vote")), os.RemoveAll(filepath.Join(j.Config.DataDir, "recovering", "3")))
+		j.finish(3, exitOK, "the replicas [0 1 2] agree", "--fetch")
+
+		runs(j.t, exitFailed, "does not follow", "recover", "finish", "--fetch", j.path(3, "abandoned"),
+			"-c", j.path(3, defaultConfig))
+	})
+}

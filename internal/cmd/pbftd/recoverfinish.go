@@ -254,6 +254,7 @@ func (r *recovery) ignore(format string, args ...any) {
 // returns nil, unless fetch is set. Anybody can make up a plan with keys of their own, so a plan that this host has not
 // voted for also needs a quorum of the keys in this host's file.
 func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, err error) {
+	var astray *ballot
 	for _, b := range all {
 		if !fetch && !b.matches(mine) {
 			fmt.Fprintln(r.stderr, escape.Printable(fmt.Sprintf("the vote of replica %d in %s differs: %s; %v",
@@ -263,16 +264,14 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 		voters := votersOf(all, b)
 		strangers := func(o *ballot) bool { return !o.isFromMemberOf(r.own) }
 		known := len(slices.DeleteFunc(slices.Clone(voters), strangers))
-		follows := b.plan.Of == r.own.ClusterID
-		if b.plan.Cluster == r.own.ClusterID {
-			follows = b.plan.Epoch >= r.own.Epoch
-		}
 
 		same := mine != nil && b.plan == mine.plan
 		switch {
 		case len(voters) < protocol.Quorum(b.next.NumReplicas()):
 		case !fetch && b.plan.Cluster != mine.plan.Cluster:
-		case !same && (!follows || known < protocol.Quorum(r.own.NumReplicas())):
+		case !same && known < protocol.Quorum(r.own.NumReplicas()):
+		case !same && !r.leadsOn(b.plan, mine):
+			astray = b
 		case won == nil:
 			won = b
 		case b.plan.Cluster != won.plan.Cluster || (b.plan.Epoch == won.plan.Epoch && !b.matches(won)):
@@ -282,6 +281,12 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 		}
 	}
 
+	if won == nil && fetch && astray != nil {
+		return nil, fmt.Errorf("a quorum has voted for epoch %d of cluster %x, but that does not follow the cluster in %s. "+
+			"Either these votes are from an earlier recovery, so ask for the latest, or this host has missed one: then get "+
+			"another host's file, and move the data away (\"If you missed a recovery\" in docs/recovery.md)",
+			astray.plan.Epoch, astray.plan.Cluster[:], r.config)
+	}
 	if won == nil && fetch {
 		return nil, fmt.Errorf("fewer than %d of the replicas in %s agree on its successor: ask for the missing votes, "+
 			"or vote on this host too. If no vote is missing, that file lacks the voters' current keys; see "+
@@ -291,6 +296,23 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 		r.announce(won, votersOf(all, won))
 	}
 	return won, nil
+}
+
+// leadsOn reports whether a plan comes after the cluster in this host's file, so that its votes cannot be left over
+// from an earlier recovery. mine may be nil.
+func (r *recovery) leadsOn(p plan, mine *ballot) bool {
+	switch {
+	case p.Cluster == r.own.ClusterID:
+		return p.Epoch >= r.own.Epoch
+	case p.Of == r.own.ClusterID:
+		return true
+	case mine != nil && p.Cluster == mine.plan.Cluster && p.Of == mine.plan.Of: // The operator has chosen this restore.
+		return true
+	}
+
+	// A backup of a former cluster may be restored again, and only the time tells that from an abandoned attempt.
+	isAgain := slices.Contains(r.own.FormerIDs, p.Of) && !slices.Contains(r.own.FormerIDs, p.Cluster)
+	return isAgain && p.rollsBack() && p.time().After(r.lastRollback())
 }
 
 // announce names the voters of a quorum, and lists their votes in the configuration of won.

@@ -77,4 +77,9 @@ var rollbackMutations = []mutation{
 		patches: []patch{
 			{commandPackage + "/recovercmd.go", " || r.record.Finished > 0", ""},
 		}},
+	{id: "rb15", what: "a host follows the votes for a restore that was given up",
+		pkg: commandPackage, scenario: "TestAnOutvotedHostFollowsASecondRestore", says: "does not follow",
+		patches: []patch{
+			{commandPackage + "/recoverfinish.go", " && p.time().After(r.lastRollback())", ""},
+		}},
 }
