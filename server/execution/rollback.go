@@ -94,5 +94,8 @@ func EditEntries(e *Engine, edit func(st statemachine.State, dateUS int64)) {
 // Entries returns the application's entries. They are valid until the engine is next used.
 func Entries(e *Engine) statemachine.View { return e.store }
 
+// HasSpaces reports whether the state has spaces, even if no batch has been executed since it was loaded.
+func HasSpaces(e *Engine) bool { return len(e.storedSpaces()) > 0 }
+
 // Floor returns the floor that the last rollback has set, for statemachine.FloorOf.
 func (s *appState) Floor() int64 { return rollback.Read(s.Store).Floor() }

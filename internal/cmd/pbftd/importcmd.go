@@ -105,7 +105,7 @@ func (p *program) importCluster(
 		}
 	}
 
-	p.printMade(dir, nodes, soleAdmin, b.args.hosts != nil, app.Name)
+	p.printMade(dir, nodes, soleAdmin, b.args.hosts != nil, app.Name, false)
 	if b.args.hosts != nil {
 		p.warnAll([]string{fmt.Sprintf("each replica also needs its imported state: copy %s/INDEX to %s/INDEX under the "+
 			"directory in which it will run", data, dataName)})

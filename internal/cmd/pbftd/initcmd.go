@@ -141,7 +141,7 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 		}
 	}
 
-	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name)
+	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name, false)
 	found := fmt.Sprintf("%s -c %s found", p.names.Other, escape.ShellWord(file))
 	switch {
 	case !isLocal:
@@ -243,7 +243,7 @@ const soleAdmin = "the administrator, who grants access to other clients"
 
 // printMade lists the new files and the next steps. admin describes the holder of the administrator's key, and is
 // empty if there is none. app is the name of the cluster's application.
-func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts bool, app string) {
+func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts bool, app string, spaces bool) {
 	fmt.Fprintf(p.stdout, "Created these files in %s:\n\n", escape.ShellWord(dir))
 	line := func(name, what string) { fmt.Fprintf(p.stdout, "  %-16s %s\n", name, what) }
 	line(defaultConfig, fmt.Sprintf("configuration of %d replicas, which every host needs", len(nodes)))
@@ -266,15 +266,17 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 	}
 
 	fmt.Fprint(p.stdout, "\n", describeApp(app))
-	if !hosts && app == "etcd" {
-		fmt.Fprintf(p.stdout, "\nStart it: %s etcd %s\nUse it:   etcdctl%s put colour green\n",
-			p.names.Self, escape.ShellWord(dir), etcdctlFlags)
-		return
-	}
 	if !hosts {
 		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
-		fmt.Fprintf(p.stdout, "\nStart it: %s --all -c %s\nUse it:   %s -c %s %s\n",
-			p.names.Self, file, p.names.Other, file, firstCommand(app))
+		client := p.names.Other + " -c " + file
+		start, use := "--all -c "+file, client+" "+firstCommand(app)
+		if app == "etcd" {
+			start, use = "etcd "+escape.ShellWord(dir), "etcdctl"+etcdctlFlags+" put colour green"
+		}
+		if spaces { // An administrator's key writes in no space.
+			use = client + " space list"
+		}
+		fmt.Fprintf(p.stdout, "\nStart it: %s %s\nUse it:   %s\n", p.names.Self, start, use)
 		return
 	}
 	fmt.Fprintf(p.stdout, "\nTo start replica 0, run this on its host, in the directory with %s and its key:\n  %s -i 0\n",

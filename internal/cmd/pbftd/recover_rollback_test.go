@@ -722,3 +722,26 @@ func TestAnOutvotedHostFollowsASecondRestore(t *testing.T) {
 			"-c", j.path(3, defaultConfig))
 	})
 }
+
+func TestADrillOfAStoreWithSpacesSuggestsNoWrite(t *testing.T) {
+	longtest.Slow(t)
+	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
+		drill := func() string {
+			backup := filepath.Join(t.TempDir(), "backup")
+			j.save(backup)
+			return runs(t, exitOK, "with a key that may write", "recover", "restore", backup, t.TempDir(),
+				"-c", j.path(0, defaultConfig))
+		}
+		if report := drill(); !strings.Contains(report, "put colour green") {
+			t.Errorf("want a write in a store without spaces:\n%s", report)
+		}
+
+		space := pbftclient.Space{Prefix: "north/", Writers: []string{"erp"}, Quota: 1 << 20}
+		j.ok(j.give("erp", keyFrom(1), readWrite))
+		admin := j.as(request.AdminClient, j.Admin)
+		must(admin.Apply(t.Context(), must(admin.PlanSpace(t.Context(), space))))
+		if report := drill(); strings.Contains(report, "put colour green") || !strings.Contains(report, " space list\n") {
+			t.Errorf("want a command that an administrator may run:\n%s", report)
+		}
+	})
+}

@@ -254,8 +254,11 @@ func (p *program) describeNumbers(say func(string, ...any), o *offline.Outcome, 
 		return
 	}
 
-	const counter = "COUNTER, such as lock/export/fence"
+	const counter = "COUNTER, such as lock/export/fence, with a key that may write there"
 	client := p.names.Other + " -c " + escape.ShellWord(file)
+	if o.HasSpaces { // The default is an administrator's key, which writes in no space.
+		client += " --key HOLDER.pem"
+	}
 	if o.Config.RulesVersion >= rules.KVFloorSince {
 		say("Locks continue from the floor. Only if a holder is too old to ask for that, stop it, and run this for its %s:",
 			counter)

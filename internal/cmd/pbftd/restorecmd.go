@@ -156,7 +156,8 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	case next.Signed():
 		admin = soleAdmin
 	}
-	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine)
+	outcome := offline.OutcomeOf(done.Replicas[0])
+	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine, outcome.HasSpaces)
 	fmt.Fprintf(p.stdout, "\nThe new cluster begins with %s.\n%s\nThese settings come from the backup:\n\n%s",
 		done.Backup, laterAnswersDropped, r.describeSettings(b))
 	if next.HadPasswords {
@@ -164,7 +165,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 			users.ImportedFile, escape.ShellWord(dir))
 	}
 	fmt.Fprintln(p.stdout)
-	p.reportRollback(p.stdout, offline.OutcomeOf(done.Replicas[0]), filepath.Join(dir, defaultConfig))
+	p.reportRollback(p.stdout, outcome, filepath.Join(dir, defaultConfig))
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s is the key of an additional administrator, %s.\n", adminKey, next.Admins[0])
 	}

@@ -99,6 +99,8 @@ type Outcome struct {
 	Revoked []request.Grant // Revoked holds those whose keys the plan has barred.
 	Voided  []string        // Voided holds the ids of the proposals that were open.
 
+	HasSpaces bool // HasSpaces is set if the state has spaces, so that an administrator's key cannot write.
+
 	// These are etcd's revisions before and after. They are 0 under any other application.
 	OldRevision, Revision int64
 
@@ -161,6 +163,7 @@ func rollBack(e *execution.Engine, from past, next *config.Config, at time.Time,
 	execution.RollBack(e, at.UnixMicro(), keys...)
 	o.Floor = execution.LastRollback(e).Floor()
 	o.Grants = grantsInForce(e)
+	o.HasSpaces = execution.HasSpaces(e)
 
 	if next.StateMachine == etcdName {
 		execution.EditEntries(e, func(st statemachine.State, dateUS int64) {
