@@ -745,3 +745,21 @@ func TestADrillOfAStoreWithSpacesSuggestsNoWrite(t *testing.T) {
 		}
 	})
 }
+
+func TestTheDataOfARestoredClusterIsANewerRecordOnAnyHost(t *testing.T) {
+	longtest.Slow(t)
+	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
+		early, _, old := j.restoreEarlierOfTwo()
+		j.RestartAll()
+		j.ok(j.give("laptop", nil, 0))
+		j.halt()
+
+		// This host has never heard of the restored cluster.
+		writeText(t, j.path(1, defaultConfig), string(must(os.ReadFile(old))))
+		j.loseDisks(1)
+		j.declines(1, `of client "laptop" was revoked`, "restore", early, "--newer", j.DataDir(0))
+
+		runs(t, exitFailed, "it belongs to another cluster", "recover", "restore", sampleBackup, t.TempDir(),
+			"--from", sampleFirst, "--newer", j.DataDir(0))
+	})
+}

@@ -241,16 +241,17 @@ func (v Evidence) readDirectory(x *record) (err error) {
 		at := slices.Index(ids, i.Cluster)
 		return at >= 0 && slices.Contains(ids[at:], x.cluster)
 	}
-	if i.Cluster != x.cluster && !slices.ContainsFunc(v.Files, descends) {
-		return errOtherCluster
-	}
-	x.cluster = i.Cluster
-	x.last = lastAnswered(i)
+	isKnown := i.Cluster == x.cluster || slices.ContainsFunc(v.Files, descends)
 
 	c := setup.Engine(i.Config, i.Replica)
 	c.SaveBytes = math.MaxInt
 	c.Bodies = i.Bodies
 	e, loaded, err := execution.Open(c, noApplication{}, i.State)
+	if !isKnown && (err != nil || !v.branchesOff(x.cluster, i.Cluster, allActs(e))) {
+		return errOtherCluster
+	}
+	x.cluster = i.Cluster
+	x.last = lastAnswered(i)
 	if err != nil {
 		return err
 	}
@@ -263,6 +264,22 @@ func (v Evidence) readDirectory(x *record) (err error) {
 		x.take(e)
 	}
 	return err
+}
+
+// branchesOff reports whether the audit trail of another cluster shows that it was restored from the given one, or from
+// one of its former clusters. Only the configurations on the other cluster's own hosts say so too.
+func (v Evidence) branchesOff(cluster, other crypto.ClusterID, acts []request.Act) bool {
+	line := []crypto.ClusterID{cluster}
+	for _, file := range v.Files {
+		if file.ClusterID == cluster {
+			line = append(line, file.FormerIDs...)
+		}
+	}
+
+	isOrigin := func(id crypto.ClusterID) bool {
+		return slices.ContainsFunc(acts, func(a request.Act) bool { return restoreIn(a).Before == crypto.Digest(id).Hex() })
+	}
+	return !slices.Contains(line, other) && slices.ContainsFunc(line, isOrigin)
 }
 
 func executeLog(e *execution.Engine, dir string, i *storage.Inspection, loaded *execution.Loaded) error {
