@@ -10,7 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -104,5 +106,19 @@ func TestOnlyAQuorumRefusesTheListOfProposals(t *testing.T) {
 	err := deny(2, "send me your key")
 	if err == nil || !strings.Contains(err.Error(), "no right") || strings.Contains(err.Error(), "send me") {
 		t.Errorf("got %v, want a refusal with the reason that f+1 replicas give", err)
+	}
+}
+
+func TestTheReasonsForAVoidProposalIncludeARollback(t *testing.T) {
+	a := &agenda{members: &members{Latest: &membership.Latest{Config: &config.Config{Admins: []string{"author"}}}}}
+	for want, void := range map[string]Proposal{ //maporder: each by itself
+		"the name was granted":          {Grant: &Grant{}},
+		"another program":               {Program: &Deployment{}},
+		"an organisation that it lists": {Space: &Space{}},
+	} {
+		void.Author = "author"
+		if got := a.whyVoid(&void, nil); !strings.Contains(got, want) || !strings.Contains(got, "rollback") {
+			t.Errorf("got %q, want %q and a rollback among the reasons", got, want)
+		}
 	}
 }

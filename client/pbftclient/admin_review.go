@@ -299,17 +299,18 @@ func (a *agenda) whyVoid(void *Proposal, history membership.SettingsIndex) strin
 	if void.Change != nil {
 		return "the members or settings have changed since, or the cluster was sealed or restored"
 	}
+
+	const otherwise = "the cluster has had a rollback, or the author was not an administrator for a while"
 	if void.Program != nil {
-		return "another program has been approved since, or the author was not an administrator for a while"
+		return "another program has been approved since, " + otherwise
 	}
 	if void.Space != nil {
-		return "the space was set or removed since, or the author was not an administrator for a while"
+		return "the space was set or removed since, an organisation that it lists was renamed or removed, " + otherwise
 	}
 	if hasLostOwner(void.Organisation, founding.Owners(a.Config)) {
 		return fmt.Sprintf("the organisation %s was renamed or removed since; propose the grant again", void.Organisation)
 	}
-	return "the name was granted or revoked since, the key has revoked itself, " +
-		"or the author was not an administrator for a while"
+	return "the name was granted or revoked since, the key has revoked itself, " + otherwise
 }
 
 func (a *agenda) parse(settings []byte) (*config.Config, error) {

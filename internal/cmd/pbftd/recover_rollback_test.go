@@ -763,3 +763,35 @@ func TestTheDataOfARestoredClusterIsANewerRecordOnAnyHost(t *testing.T) {
 			"--from", sampleFirst, "--newer", j.DataDir(0))
 	})
 }
+
+func TestAVoteForACopyPrintsTheCommandForItsOwner(t *testing.T) {
+	longtest.Slow(t)
+	withPresent(t, "kv", rules.Latest, func(_ *testing.T, j *joint) {
+		j.halt()
+		j.loseDisks(1, 2, 3)
+		lent := j.lend(0)
+		report := j.vote(1, "", "seal", lent)
+		j.followers(report, lent, 2, 3)
+		j.vote(0, "This is a rollback", j.printedAfter(report, "Those that have their data run:")...)
+		j.finish(0, exitOK, "the replicas [0 1 2 3] agree")
+	})
+}
+
+func TestTheRefusalOfABarredKeyNamesTheRollback(t *testing.T) {
+	longtest.Slow(t)
+	underVersions(t, "kv", lastTwoVersions, func(t *testing.T, j *joint) {
+		j.halt()
+		for i := range 4 {
+			j.vote(i, "", "seal", rollBack, "--bar-key", publicOf(keyFrom(1)))
+		}
+		j.startAgain()
+
+		want := `this key has revoked itself, so it may have been stolen: grant "laptop" to a new key`
+		if j.Config.RulesVersion >= 10 {
+			want = "was barred in a rollback"
+		}
+		if err := j.give("laptop", keyFrom(1), readWrite); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	})
+}

@@ -189,7 +189,7 @@ func (r *recovery) seal(o offline.SealOptions) error {
 	}
 
 	r.noteOwnFlags(o, b.reach.origin)
-	commands := r.commandsForOthers(o, b.reach.origin)
+	commands := r.commandsForOthers(o)
 	proofs, _ := storage.ReadProofs(o.Dir) // Without them, the report shows the addresses that this host loses.
 	chain, _ := epochproof.ReadChain(new(crypto.NewReader(proofs)))
 	if err := r.vote(b, s, chain, commands...); err != nil {
@@ -361,7 +361,7 @@ func (r *recovery) noteOwnFlags(o offline.SealOptions, from origin) {
 }
 
 // commandsForOthers returns the commands with which the other hosts can vote for the same state as this one.
-func (r *recovery) commandsForOthers(o offline.SealOptions, from origin) []string {
+func (r *recovery) commandsForOthers(o offline.SealOptions) []string {
 	// Every host drops the batches above a limit. Any other loss depends on the host's data, so each decides for itself.
 	var flags string
 	if o.UpTo != nil {
@@ -371,12 +371,7 @@ func (r *recovery) commandsForOthers(o offline.SealOptions, from origin) []strin
 		}
 	}
 
-	ofOwnData := "recover seal" + flags
-	ofCopy := "recover seal COPY" + flags
-	if from == copiedData {
-		return []string{ofCopy}
-	}
-	return []string{ofOwnData, ofCopy}
+	return []string{"recover seal" + flags, "recover seal COPY" + flags}
 }
 
 // dropsBatches reports whether a sealed state lacks batches that may have been answered.

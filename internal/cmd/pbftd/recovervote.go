@@ -280,10 +280,18 @@ func (r *recovery) adviseOthers(b *ballot, commands []string) {
 	if drawn, ok := timeInID(b.plan.Cluster); ok && b.plan.restores() && drawn.Equal(b.plan.time()) {
 		rollback = repeatFlag("bar-key", b.plan.barred())
 	}
-	say("Those that have not voted yet run:", commands[0], rollback)
 
-	// A vote for a copy is always for a rollback, and such votes match only if they have the same time.
-	if len(commands) > 1 {
+	const others = "Those that have not voted yet run:"
+	switch {
+	case len(commands) == 1:
+		say(others, commands[0], rollback)
+	case b.reach.origin == copiedData:
+		say(others, commands[1], rollback)
+		say("Those that have their data run:", commands[0], rollback)
+	default:
+		say(others, commands[0], rollback)
+
+		// A vote for a copy is always for a rollback, and such votes match only if they have the same time.
 		rollback = cmp.Or(rollback, newRollbackPlan(present(), nil).flags())
 		say("Those that lost their data run:", commands[1], rollback)
 	}

@@ -93,7 +93,7 @@ func TestLaterTextsAreUnchanged(t *testing.T) {
 	var got strings.Builder
 	for _, text := range []Text{
 		Retired, RetiredButKept, TooManyRegrants, NotALeaver, NamesTooEarly, NoOrganisation, Rejected,
-		AlreadyRejected, AlreadyApproved, badOwners, badOwner, lookAlikes, KeyDisowned, NameOfOthers,
+		AlreadyRejected, AlreadyApproved, badOwners, badOwner, lookAlikes, KeyDisowned, NameOfOthers, KeyBarred,
 	} {
 		got.WriteString(string(text) + "\n")
 	}

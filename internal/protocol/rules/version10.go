@@ -14,3 +14,10 @@ const KVFloorSince = 10
 
 // ProgramWritesSince is the first version of the rules in which each write of a program is recorded with its author.
 const ProgramWritesSince = 10
+
+// BarredTextSince is the first version of the rules whose refusal of a key mentions that a rollback may have barred it.
+const BarredTextSince = 10
+
+// KeyBarred takes the place of KeyDisowned, because the state does not say which of the two has happened to a key.
+const KeyBarred Text = "this key has revoked itself or was barred in a rollback, so it may have been stolen: " +
+	"grant %q to a new key"

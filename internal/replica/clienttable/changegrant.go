@@ -37,6 +37,9 @@ func (t *Table) CheckGrant(g request.Grant, limit Limit) (more int, err error) {
 	case owner != nil && owner.name != g.Name:
 		return 0, rules.KeyTaken.In(version).Err(owner.name)
 	case owner == nil && version >= rules.GuardedGrantsSince && t.number(revocationKey(g.Key[:])) > 0:
+		if version >= rules.BarredTextSince {
+			return 0, rules.KeyBarred.Err(g.Name)
+		}
 		return 0, rules.KeyDisowned.Err(g.Name)
 	}
 
