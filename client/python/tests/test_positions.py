@@ -1,11 +1,12 @@
 """Tests that a follower cannot continue at a position which a rollback has used again."""
 
 from fakes import BATCH, ClusterTest, Json, answer, page
-from pbft_client import Gap, OtherHistoryError
+from pbft_client import End, Gap, OtherHistoryError
 from pbft_client._answer import Subject
 from pbft_client._encoding import from_base64, u64
 from pbft_client._feed import LogEntry, PageState, RawEntry
 from pbft_client._follow import Follower, Pager
+from pbft_client._history import History
 
 ALL = range(4)
 KEPT = 3
@@ -50,6 +51,28 @@ class PositionsTest(ClusterTest):
         self.roll_back("POSITION", page(PageState.ENTRIES, 1))
         with self.assertRaises(OtherHistoryError):
             await self.follower("6.0").step()
+
+    async def test_a_search_can_be_continued_after_a_gap(self) -> None:
+        self.roll_back("POSITION", page(PageState.IDLE, BATCH + 1))
+        self.lie("WRITES", self.answering(page(PageState.GAP, BATCH + 1)), at=ALL)
+        resume = f"{BATCH + 1}.0@{DATE.hex()}"
+        items = await History(self.pager(), "k", None).step()
+        self.assertEqual([item.resume for item in items], [resume, resume])
+        self.assertEqual(items, [Gap("1.0", resume), End(BATCH)])
+
+        self.lie("WRITES", self.answering(page(PageState.IDLE, BATCH + 1)[:-16] + DATE), at=ALL)
+        self.assertEqual(await History(self.pager(), "k", resume).step(), [End(BATCH)])
+
+    async def test_a_gap_does_not_hide_a_rollback_during_a_search(self) -> None:
+        self.lie("POSITION", self.answering(page(PageState.IDLE, BATCH + 1)), at=ALL)
+        self.lie("WRITES", self.answering(page(PageState.ENTRIES, 6)), at=ALL)
+        search = History(self.pager(), "k", None)
+        await search.step()
+
+        self.roll_back("POSITION", page(PageState.IDLE, BATCH + 1))
+        self.lie("WRITES", self.answering(page(PageState.GAP, BATCH + 1)), at=ALL)
+        with self.assertRaises(OtherHistoryError):
+            await search.step()
 
     async def test_the_current_position_names_its_history(self) -> None:
         self.roll_back("POSITION", page(PageState.IDLE, BATCH + 1)[:-16] + ERA)

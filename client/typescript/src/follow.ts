@@ -175,7 +175,8 @@ export async function* follow<T>(
   }
 }
 
-async function passGap(pager: Pager, position: string, end: Position): Promise<Gap> {
+/** Returns the gap from a cursor up to `end`, with a resume that is valid until the next rollback. */
+export async function passGap(pager: Pager, position: string, end: Position): Promise<Gap> {
   const next = await pager.dated(end);
   // The date may be that of a rollback which has come after the gap was signed.
   if (next !== resume(end)) await pager.check(position);

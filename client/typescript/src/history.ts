@@ -3,8 +3,8 @@
 import { Subject } from "./answer.js";
 import { concat, printable, toBytes, toText } from "./encoding.js";
 import { check, ConfigError } from "./errors.js";
-import { type Gap, type Page, PageState, parsePage, placeOf, plain, type RawEntry, resume } from "./feed.js";
-import { otherHistory, type Pager, POSITION } from "./follow.js";
+import { type Gap, type Page, PageState, parsePage, placeOf, type Position, type RawEntry, resume } from "./feed.js";
+import { otherHistory, type Pager, passGap, POSITION } from "./follow.js";
 import { MAX_KEY } from "./refusal.js";
 import { guardText } from "./text.js";
 
@@ -86,7 +86,7 @@ export async function* history(
   if (at !== "1.0") await pager.check(at);
   const last = (await pager.position()).next.batch - 1;
   let reported = performance.now();
-  let gap: Gap | undefined;
+  let gap: { before: string; end: Position } | undefined;
 
   for (let done = false; !done;) {
     // A replica says where its gap ends, so a faulty one could lead the search through it a batch at a time.
@@ -94,18 +94,23 @@ export async function* history(
     const page = await pager.ask(Subject.WRITES, op, parsePage, isGap, SEARCH_PATIENCE);
     if (page.state === PageState.OTHER_HISTORY) throw otherHistory(at, page);
 
-    const position = at.replace(/@.*/, "");
+    const before = gap?.before ?? at;
     at = resume(page.next);
     done = page.next.batch > last;
 
     // Replicas end a gap at different batches, so it is held back until its true end is known.
     if (isGap(page)) {
-      gap = { type: "gap", position: gap?.position ?? position, next: plain(page.next), resume: at };
+      gap = { before, end: page.next };
       if (!done) continue;
     }
 
-    const items: (Change | Gap | Progress | End)[] = [...(gap ? [gap] : []), ...page.entries.map(toChange)];
-    gap = undefined;
+    const items: (Change | Gap | Progress | End)[] = page.entries.map(toChange);
+    if (gap) {
+      const passed = await passGap(pager, gap.before, gap.end);
+      if (isGap(page)) at = passed.resume;
+      items.unshift(passed);
+      gap = undefined;
+    }
     if (done) {
       items.push({ type: "end", last, resume: at });
     } else if (performance.now() - reported >= PROGRESS_INTERVAL) {

@@ -7,6 +7,7 @@ import { Subject } from "../src/answer.js";
 import { concat, toHex, u64 } from "../src/encoding.js";
 import { PageState, toLogEntry } from "../src/feed.js";
 import { follow, Pager } from "../src/follow.js";
+import { history } from "../src/history.js";
 import { ALL, answering, BATCH, type Call, FakeCluster, page } from "./support/fakes.js";
 
 const KEPT = 3;
@@ -52,6 +53,33 @@ await test("a gap does not hide a rollback that follows it", async (t) => {
   fake.lie("LOG", answering(page(PageState.GAP, 7)), ALL);
   rollBack(fake, "POSITION", page(PageState.ENTRIES, 1));
   await assert.rejects(firstItems(fake, "6.0"), { name: "OtherHistoryError" });
+});
+
+const search = (fake: FakeCluster, from = "") =>
+  history(new Pager(fake.connect(), (work) => work(fake.t.signal)), "k", from);
+
+await test("a search can be continued after a gap", async (t) => {
+  const fake = new FakeCluster(t);
+  rollBack(fake, "POSITION", page(PageState.IDLE, BATCH + 1));
+  fake.lie("WRITES", answering(page(PageState.GAP, BATCH + 1)), ALL);
+  const resume = `${BATCH + 1}.0@${toHex(DATE)}`;
+  const end = { type: "end", last: BATCH, resume };
+  assert.deepEqual((await search(fake).next()).value, [{ type: "gap", position: "1.0", next: resume, resume }, end]);
+
+  fake.lie("WRITES", answering(stamped(PageState.IDLE, BATCH + 1, DATE)), ALL);
+  assert.deepEqual((await search(fake, resume).next()).value, [end]);
+});
+
+await test("a gap does not hide a rollback during a search", async (t) => {
+  const fake = new FakeCluster(t);
+  fake.lie("POSITION", answering(page(PageState.IDLE, BATCH + 1)), ALL);
+  fake.lie("WRITES", answering(page(PageState.ENTRIES, 6)), ALL);
+  const pages = search(fake);
+  await pages.next();
+
+  rollBack(fake, "POSITION", page(PageState.IDLE, BATCH + 1));
+  fake.lie("WRITES", answering(page(PageState.GAP, BATCH + 1)), ALL);
+  await assert.rejects(pages.next(), { name: "OtherHistoryError" });
 });
 
 await test("the current position names its history", async (t) => {

@@ -8,9 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -225,6 +228,100 @@ func TestTheHistoryOfAKeySurvivesEveryRecovery(t *testing.T) {
 			t.Errorf("without a history, got:\n%s", text)
 		}
 		r.wants(t, exitFailed, "belongs to another history", "history", "k", "--from", "999999.0@"+strings.Repeat("1", 32))
+	})
+}
+
+// searches returns the ways in which a user can search from a position. Each returns the last resume, or the error.
+func (p *past) searches(t *testing.T) map[string]func(from string) string {
+	client, proxy := p.connect(t), p.serveProxy(t, strings.TrimPrefix(p.alice, "--key="))
+	service := pbftv1.NewClusterServiceClient(p.connAs(t, 1, p.Admin))
+	lastResume := func(lines string) string {
+		_, resume := changesIn(t, lines)
+		return resume
+	}
+
+	return map[string]func(string) string{
+		"pbft history": func(from string) string {
+			b := newTestbed("")
+			if code := b.main([]string{"history", "-c", p.file, p.alice, "--json", "k", "--from", from}); code != exitOK {
+				return fmt.Sprintf("exit %d: %s", code, &b.stderr)
+			}
+			return lastResume(b.stdout.String())
+		},
+		"Go": func(from string) (resume string) {
+			for item, err := range client.KeyHistory(t.Context(), "k", from) {
+				if err != nil {
+					return err.Error()
+				}
+				resume = item.Resume
+			}
+			return resume
+		},
+		"HTTP at a proxy": func(from string) string {
+			web := http.Client{Transport: testport.Transport()}
+			answer := sure(web.Get("http://" + proxy + "/v1/history?key=k&from=" + url.QueryEscape(from)))
+			defer func() { _ = answer.Body.Close() }()
+			text := string(sure(io.ReadAll(answer.Body)))
+			if answer.StatusCode != http.StatusOK {
+				return answer.Status + text
+			}
+			return lastResume(text)
+		},
+		"gRPC at a replica": func(from string) (resume string) {
+			stream := sure(service.KeyHistory(t.Context(), &pbftv1.KeyHistoryRequest{Key: []byte("k"), From: from}))
+			for response, err := stream.Recv(); !errors.Is(err, io.EOF); response, err = stream.Recv() {
+				if err != nil {
+					return err.Error()
+				}
+				resume = response.GetItems()[len(response.GetItems())-1].GetResume()
+			}
+			return resume
+		},
+	}
+}
+
+func TestASearchContinuesAfterAGapUntilTheNextRollback(t *testing.T) {
+	testport.SimulateAt(t, withFloor, func(t *testing.T) {
+		p := startPast(t, 10)
+		p.goBack(t, true)
+		p.write(t, "k", 6)
+		p.config = p.Config
+		_, p.backup, _ = p.saved(t, "--history=false")
+		p.goBack(t, true)
+
+		// The gap ends beyond the first rollback, where a plain position would be refused.
+		var resumes []string
+		collect := func() {
+			for _, match := range regexp.MustCompile(`"resume":"(.*?)"`).FindAllStringSubmatch(
+				p.want(t, exitOK, "history", "k", "--json"), -1) {
+				resumes = append(resumes, match[1])
+			}
+		}
+		collect()
+		searches := p.searches(t)
+		for _, name := range slices.Sorted(maps.Keys(searches)) {
+			resumes = append(resumes, searches[name](""))
+		}
+		p.write(t, "k", 1)
+		collect()
+
+		for name, search := range searches { //maporder: each by itself
+			for _, from := range resumes {
+				if got := search(from); got != resumes[len(resumes)-1] {
+					t.Errorf("%s does not continue from %s: %s", name, from, got)
+				}
+			}
+		}
+
+		p.goBack(t, true)
+		p.write(t, "k", 2)
+		for name, search := range p.searches(t) { //maporder: each by itself
+			for _, from := range resumes {
+				if got := search(from); !strings.Contains(got, "another history") {
+					t.Errorf("%s from %s has missed the rollback: %s", name, from, got)
+				}
+			}
+		}
 	})
 }
 

@@ -3,6 +3,7 @@ package keyhistory
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -76,10 +77,8 @@ const progressEvery = time.Second
 // so far. It returns nil only after it has sent the item of the kind End.
 func Run(ctx context.Context, src mirror.Source, r Request, send func([]Item) error) error {
 	src = impatient{Source: src}
-	if from := r.From.Checked(); from.IsDated() {
-		if _, err := mirror.Locate(ctx, src, from); err != nil {
-			return err
-		}
+	if err := check(ctx, src, r.From); err != nil {
+		return err
 	}
 
 	now, _, err := mirror.Now(ctx, src)
@@ -91,12 +90,16 @@ func Run(ctx context.Context, src mirror.Source, r Request, send func([]Item) er
 	search := Item{Kind: Progress, First: r.From.Batch, Last: query.Last}
 	reported := time.Now()
 	var gap *Item
+	var beforeGap feed.Cursor
 
 	// Even a cursor at the end is asked about, because it may belong to another history.
 	for search.Kind != End {
 		page, err := nextPage(ctx, src, query)
 		if err != nil {
 			return err
+		}
+		if gap == nil {
+			beforeGap = query.From
 		}
 		query.From = page.Resume()
 		search.Resume = query.From
@@ -119,6 +122,12 @@ func Run(ctx context.Context, src mirror.Source, r Request, send func([]Item) er
 
 		var items []Item
 		if gap != nil {
+			if gap.Resume, err = passGap(ctx, src, beforeGap, gap.Resume); err != nil {
+				return err
+			}
+			if page.Gap {
+				search.Resume = gap.Resume
+			}
 			items = append(items, *gap)
 			gap = nil
 		}
@@ -138,6 +147,30 @@ func Run(ctx context.Context, src mirror.Source, r Request, send func([]Item) er
 		}
 	}
 	return nil
+}
+
+// check returns an error if a cursor is not, or may not be, one of the current history.
+func check(ctx context.Context, src mirror.Source, c feed.Cursor) error {
+	if c.Seen() == 0 {
+		return nil
+	}
+
+	standing, err := mirror.Locate(ctx, src, c.Checked())
+	if err == nil && standing == feed.Foreign {
+		return feed.OtherHistory(c)
+	}
+	return err
+}
+
+// passGap returns the cursor to hand out for the end of a gap. That has no batch to name, so it needs a date if a plain
+// position would be refused.
+func passGap(ctx context.Context, src mirror.Source, before, end feed.Cursor) (feed.Cursor, error) {
+	err := check(ctx, src, end)
+	if reused, ok := errors.AsType[*feed.ReusedError](err); ok {
+		// The date may be that of a rollback which has come during the search.
+		return reused.Current(), check(ctx, src, before)
+	}
+	return end, err
 }
 
 // patience is how long a search waits for one answer.

@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -20,11 +21,13 @@ type script struct {
 	mirror.Source
 	pages []feed.Page
 	delay time.Duration
+
+	rollback rollback.Record // rollback is what a dated cursor is checked against.
 }
 
 func (s *script) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error) {
 	if subject == pbftv1.Subject_SUBJECT_POSITION {
-		return &pbftv1.Answer{Result: signedanswer.EncodeNow(feed.Cursor{Position: at(10)})}, nil
+		return &pbftv1.Answer{Result: s.position(op)}, nil
 	}
 	if len(s.pages) == 0 {
 		<-ctx.Done()
@@ -37,6 +40,19 @@ func (s *script) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*p
 	page.From = q.From.Position
 	s.pages = s.pages[1:]
 	return &pbftv1.Answer{Result: signedanswer.EncodeStamped(page)}, err
+}
+
+func (s *script) position(op []byte) []byte {
+	c, err := feed.ParseCursor(string(op))
+	switch reused := c.Reused(s.rollback); {
+	case err != nil:
+		return signedanswer.EncodeNow(feed.Cursor{Position: at(10)})
+	case reused != nil:
+		return signedanswer.EncodeReused(reused)
+	case c.Stamped() && s.rollback.Happened() && c.Seen() > s.rollback.Batch:
+		return signedanswer.EncodeStanding(c, feed.Foreign)
+	}
+	return signedanswer.EncodeStanding(c, feed.Within)
 }
 
 func at(batch uint64) feed.Position { return feed.Position{Batch: batch} }
@@ -90,5 +106,17 @@ func TestASearchThatCannotGoOnFailsWithoutAnEnd(t *testing.T) {
 				t.Errorf("got %v after %q, want %q", err, lines, want)
 			}
 		})
+	}
+}
+
+func TestAGapDoesNotHideARollbackDuringTheSearch(t *testing.T) {
+	for _, stamp := range []feed.Stamp{{}, {Era: 1, TimeUS: 5}} {
+		s := &script{
+			pages:    []feed.Page{{Next: at(6), Stamp: stamp}, {Next: at(8), Gap: true}, {Next: at(10), Gap: true}},
+			rollback: rollback.Record{TimeUS: 1000, Batch: 3, First: 3},
+		}
+		if lines, err := s.lines(t.Context()); !errors.Is(err, feed.ErrOtherHistory) {
+			t.Errorf("got %v after %q, want the search to be refused", err, lines)
+		}
 	}
 }

@@ -5,6 +5,7 @@ func init() { mutations = append(mutations, historyMutations...) }
 const (
 	writesPackage   = "server/execution"
 	writesFile      = writesPackage + "/history_writes.go"
+	searchPackage   = "internal/history/keyhistory"
 	keyHistoryTests = "internal/cmd/pbft"
 	raiseScenario   = "TestTheRaiseShowsAProgramsWritesOnlyToThoseWhoMayMirrorThem"
 )
@@ -35,4 +36,8 @@ var historyMutations = []mutation{
 	{id: "h8", what: "a replica signs a gap in batches that a peer confirms", pkg: keyHistoryTests, scenario: "TestAGapIsReportedAlthoughEachReplicaHasAnotherOne", says: "has got a gap signed", patches: []patch{
 		{gatewayPackage + "/vouch_signatures_gap.go", "if g.isUnconfirmed(q.Batch - 1) {", "if true {"},
 	}},
+	{id: "h9", what: "a gap in the writes of a key gets the date of a rollback during the search", pkg: searchPackage,
+		scenario: "TestAGapDoesNotHideARollbackDuringTheSearch", says: "to be refused", patches: []patch{
+			{searchPackage + "/keyhistory.go", "reused.Current(), check(ctx, src, before)", "reused.Current(), nil"},
+		}},
 }

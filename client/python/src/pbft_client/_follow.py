@@ -99,6 +99,13 @@ class Pager:
         answer = await self.position(_checked(at.plain))
         return at._replace(stamp=answer.next.stamp).resume if answer.state == PageState.OTHER_HISTORY else at.plain
 
+    async def pass_gap(self, position: str, end: Position) -> Gap:
+        """Return the gap from a cursor up to `end`, with a resume that is valid until the next rollback."""
+        resume = await self.dated(end)
+        if resume != end.resume:  # The date may be that of a rollback which has come after the gap was signed.
+            await self.check(position)
+        return Gap(position.partition("@")[0], resume, resume)
+
     async def changes(self, position: str, prefix: bytes, awaited: int) -> Page:
         """Wait for the changes at a position. Up to the batch `awaited`, a page is not held back for lack of any."""
 
@@ -196,18 +203,12 @@ class Follower(Generic[T]):
         if page.state == PageState.IDLE:
             return []
         if page.state == PageState.GAP:
-            return [await self._pass_gap(position, page.next)]
+            gap = await self.pager.pass_gap(position, page.next)
+            self._position = gap.resume
+            return [gap]
 
         self._position = page.next.resume
         return [self._convert(entry) for entry in page.entries if entry.topic.startswith(self._topic)]
-
-    async def _pass_gap(self, position: str, end: Position) -> Gap:
-        resume = await self.pager.dated(end)
-        if resume != end.resume:  # The date may be that of a rollback which has come after the gap was signed.
-            await self.pager.check(position)
-
-        self._position = resume
-        return Gap(position.partition("@")[0], resume, resume)
 
 
 class AsyncFeed(Generic[T]):

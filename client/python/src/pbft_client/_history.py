@@ -9,7 +9,7 @@ from typing import Literal
 from ._answer import Subject
 from ._encoding import printable, to_bytes
 from ._errors import ConfigError, check
-from ._feed import Gap, Page, PageState, RawEntry, parse_page
+from ._feed import Gap, Page, PageState, Position, RawEntry, parse_page
 from ._follow import POSITION, Pager, other_history
 from ._refusal import MAX_KEY
 from ._results import as_text
@@ -112,26 +112,26 @@ class History:
             await self.pager.check(self._at)
         last = (await self.pager.position()).next.batch - 1
         reported = time.monotonic()
-        gap: Gap | None = None
+        gap: tuple[str, Position] | None = None  # The cursor before the gap, and its end so far.
         done = False
 
         while not done:
-            position = self._at.partition("@")[0]
+            position = self._at
             page = await self._next_page(last)
             self._at = page.next.resume
             done = page.next.batch > last
 
             # Replicas end a gap at different batches, so it is held back until its true end is known.
             if _is_gap(page):
-                gap = Gap(gap.position if gap else position, page.next.plain, self._at)
+                gap = (gap[0] if gap else position, page.next)
                 if not done:
                     continue
 
-            items: list[Item] = [gap] if gap else []
+            items: list[Item] = [await self.pager.pass_gap(*gap)] if gap else []
             gap = None
             items += map(_to_change, page.entries)
             if done:
-                items.append(End(last, self._at))
+                items.append(End(last, items[0].resume if _is_gap(page) else self._at))
             elif time.monotonic() - reported >= _PROGRESS_INTERVAL:
                 items.append(Progress(page.next.batch - 1, last, self._at))
                 reported = time.monotonic()
