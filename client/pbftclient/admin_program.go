@@ -42,6 +42,15 @@ func deploymentOf(op *request.Program) *Deployment {
 	return d
 }
 
+// operation is the inverse of deploymentOf.
+func (d *Deployment) operation() (op *request.Program, err error) {
+	op = &request.Program{Source: d.Source, Language: d.Language}
+	if d.Replaces != "" {
+		op.From, err = parseProgramName(d.Replaces)
+	}
+	return op, err
+}
+
 // describe leaves out the source, which is too long for a list of changes.
 func (d *Deployment) describe() []string {
 	lines := []string{fmt.Sprintf("deploy the program %s (%d bytes, app_version %d)", d.SHA256, len(d.Source), d.Language)}

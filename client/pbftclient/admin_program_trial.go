@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 )
 
 // This file has the replicas try the upgrade of a program before it is proposed, so that nobody is asked to approve one
-// that must fail.
+// that must fail, and again before it is approved, because its author may have forced it.
 
 // trialPatience extends the wait for a trial, which may have to queue behind those of other administrators.
 const trialPatience = 30 * time.Second
@@ -33,6 +34,14 @@ const (
 	upgradeFails
 	upgradeUntried   // The replica is too old to try it.
 	proposalRejected // The proposal would be refused for another reason, which its result will give.
+)
+
+// These are the words for a trial that has not succeeded.
+const (
+	findingFails    = "the function upgrade fails on the current state: "
+	findingNotTried = "the function upgrade could not be tried: "
+	findingTooOld   = "the function upgrade was not tried, because too few replicas have been upgraded; " +
+		"try it on a backup (see docs/programs.md#upgrade)"
 )
 
 // A trial is one replica's word on an upgrade.
@@ -76,22 +85,59 @@ func (p *Plan) tryUpgrade(ctx context.Context, view *clusterview.View) {
 		return
 	}
 
-	patient := *view
-	patient.Patience += trialPatience
-	ask := func(ctx context.Context, g grpc.ClientConnInterface) (trial, error) { return askForTrial(ctx, g, p.op) }
-
-	switch agreed, err := countTrials(view.Voters(), clusterview.Poll(ctx, &patient, ask)); {
+	switch agreed, err := runTrial(ctx, view, p.op); {
 	case err != nil:
-		finding := fmt.Sprintf("the function upgrade could not be tried: %v", err)
+		finding := findingNotTried + err.Error()
 		refusal := fmt.Errorf("nothing was proposed; try again, or skip the trial with --force: %s", finding)
 		p.refusal = failedTrial{error: markedError{error: refusal, mark: ErrNotSent}, finding: finding}
 	case agreed.verdict == upgradeFails:
-		reject("the function upgrade fails on the current state: "+agreed.failure,
+		reject(findingFails+agreed.failure,
 			"correct it (see docs/programs.md#upgrade), or use --force if the cause will be gone by the last approval")
 	case agreed.verdict == upgradeUntried:
-		p.Changes = append(p.Changes, "warning: the function upgrade was not tried, because too few replicas have been "+
-			"upgraded; try it on a backup (see docs/programs.md#upgrade)")
+		p.Changes = append(p.Changes, "warning: "+findingTooOld)
 	}
+}
+
+// warnOfUpgrade adds a warning to the approval of a program, unless f+1 replicas say that it would become active now.
+// It never refuses, because the cause may be gone by the last approval.
+func (adm *admin) warnOfUpgrade(ctx context.Context, p *Plan) {
+	d := p.Program
+	if d == nil || p.Proposal.State != ProposalOpen || p.refusal != nil || app.LacksUpgrade(d.Source, d.Language) {
+		return
+	}
+
+	// The replicas try only what is being proposed, so the approver rehearses a proposal of the same program.
+	agreed, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (trial, error) {
+		op, err := d.operation()
+		if err != nil {
+			return trial{}, err
+		}
+		return runTrial(ctx, v, op.AppendOp(nil))
+	})
+
+	var finding string
+	switch {
+	case err != nil:
+		finding = findingNotTried + err.Error()
+	case agreed.verdict == upgradeFails:
+		finding = findingFails + agreed.failure
+	case agreed.verdict == upgradeUntried:
+		finding = findingTooOld
+	case agreed.verdict == proposalRejected:
+		finding = findingNotTried + "that needs a key that could propose this program now"
+	default:
+		return
+	}
+	p.Changes = append(slices.Clip(p.Changes), "warning: "+finding)
+	p.Proposal.Changes = append(slices.Clip(p.Proposal.Changes), "warning: "+finding)
+}
+
+// runTrial has the replicas try the upgrade of the program that op would propose.
+func runTrial(ctx context.Context, view *clusterview.View, op []byte) (trial, error) {
+	patient := *view
+	patient.Patience += trialPatience
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (trial, error) { return askForTrial(ctx, g, op) }
+	return countTrials(view.Voters(), clusterview.Poll(ctx, &patient, ask))
 }
 
 // countTrials returns the verdict of f+1 voters. Its failure is printable.

@@ -127,9 +127,14 @@ func (c *Client) PlanSpace(ctx context.Context, s Space) (*Plan, error) {
 //
 // PlanApproval repeats the checks of [Client.PlanEdit], because they depend on the state of the replicas, and because
 // the author may have skipped them. It also compiles a proposed program. If that fails, the plan has a warning, and
-// [Client.Apply] and [Client.DryRun] reject it. Without force, they do the same if the indentation is ambiguous.
+// [Client.Apply] and [Client.DryRun] reject it. Without force, they do the same if the indentation is ambiguous. If the
+// program's upgrade fails on the current state, or cannot be tried, the plan only has a warning.
 func (c *Client) PlanApproval(ctx context.Context, id ProposalID, force bool) (*Plan, error) {
-	return c.admin.planApproval(ctx, id, force)
+	plan, err := c.admin.planApproval(ctx, id, force)
+	if err == nil {
+		c.admin.warnOfUpgrade(ctx, plan)
+	}
+	return plan, err
 }
 
 // DryRun returns what [Client.Apply] would return now, and changes nothing. The replicas check the request against

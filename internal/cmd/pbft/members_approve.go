@@ -23,8 +23,9 @@ if the change would stop the cluster, or if a voter does not support it.
 
 For a program, approve shows the source and its difference from the active program, and
 refuses a source that does not compile. It also refuses ambiguous indentation, which
---force accepts in language 0. The last approval waits until the replicas have tried to
-activate the program, and prints the outcome.
+--force accepts in language 0. It warns if the program's upgrade fails on the current
+state. The last approval waits until the replicas have tried to activate the program,
+and prints the outcome.
 
 Exit codes: 0 the approval was counted; 3 the cluster refuses this key; 8 the cluster
 refuses the approval, there is no such open proposal, or its program has failed.`,

@@ -69,6 +69,33 @@ func TestNobodyIsAskedToApproveAnUpgradeThatMustFail(t *testing.T) {
 	}
 }
 
+func TestAnApproverIsWarnedOfAnUpgradeThatFailsNow(t *testing.T) {
+	t.Parallel()
+	for _, version := range []int{9, 10} {
+		testport.Simulate(t, func(t *testing.T) {
+			r := startSigned(t, "state_machine: program", fmt.Sprint("rules_version: ", version))
+			r.deploy(t, shelfProgram)
+			author, approver := r.twoApprovers(t)
+			const warning = `warning: the function upgrade fails on the current state: "line 23: not ready"`
+
+			// The warning is no refusal, so the cluster gets to try the upgrade itself.
+			id := author.propose(t, "program", "propose", sourceFile(t, countingUpgrade), "--force")
+			approver.wants(t, exitOK, warning, "approve", id, "--dry-run")
+			approver.wants(t, exitOK, "warning: the function upgrade fails", "approve", id, "--dry-run", "--json")
+			wantAll(t, r.want(t, exitApplication, "approve", id, "--key", approver.file), warning, "the activation failed")
+
+			id = author.propose(t, "program", "propose", sourceFile(t, countingUpgrade+"\n"), "--force")
+			r.want(t, exitOK, "submit", fmt.Sprintf("put %x %x", "ready", "yes"))
+			if out := r.want(t, exitOK, "approve", id, "--key", approver.file); strings.Contains(out, "warning") {
+				t.Errorf("the cause is gone, but the approver got:\n%s", out)
+			}
+			if runs := r.want(t, exitOK, "get", "runs"); runs != "x" {
+				t.Errorf("the upgrade has left %q, want one run", runs)
+			}
+		})
+	}
+}
+
 func TestOnlyAnAdministratorCanHaveAnUpgradeTried(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
