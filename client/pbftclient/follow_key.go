@@ -58,7 +58,8 @@ type HistoryItem struct {
 // several seconds per GiB, and ten times as long while they are busy.
 //
 // An error ends the iteration: the context's error, [ErrClosed], [ErrOutdatedConfig], [ErrOtherHistory], a
-// [*RefusedError], or one that says that too few replicas have answered for a minute.
+// [*RefusedError], or one that says that too few replicas have answered for a minute. A position beyond the next batch
+// is refused.
 func (c *Client) KeyHistory(ctx context.Context, key, resume string) iter.Seq2[HistoryItem, error] {
 	return func(yield func(HistoryItem, error) bool) {
 		wanted, err := keyhistory.NewRequest([]byte(key), resume)
@@ -84,6 +85,9 @@ func (c *Client) KeyHistory(ctx context.Context, key, resume string) iter.Seq2[H
 			}
 			return nil
 		})
+		if errors.Is(err, keyhistory.ErrFuture) {
+			err = invalid("%v", err)
+		}
 		if err != nil && !errors.Is(err, errStopped) {
 			yield(HistoryItem{}, err)
 		}

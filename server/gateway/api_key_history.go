@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 
 	"google.golang.org/grpc"
@@ -114,6 +115,9 @@ func (s *Server) historyOutflow(r keyhistory.Request, send func([]keyhistory.Ite
 			}
 			return pass(size, func() error { return send(items) })
 		})
+		if errors.Is(err, keyhistory.ErrFuture) {
+			return invalid("from", "%v", err)
+		}
 		return cmp.Or(err, errEnoughSent)
 	}
 	return outflow{right: request.RightHistory, finite: true, produce: produce}

@@ -61,9 +61,18 @@ class HistoryTest(ClusterTest):
         self.assertEqual(self.asked("WRITES"), [0, 1])
 
     async def test_a_position_of_another_history_is_an_error_even_at_the_end(self) -> None:
-        self.lie("WRITES", self.answering(page(PageState.OTHER_HISTORY, 20)), at=ALL)
+        self.lie("WRITES", self.answering(page(PageState.OTHER_HISTORY, BATCH + 1)), at=ALL)
         with self.assertRaises(OtherHistoryError):
-            await self.search(start="20.0@" + "1" * 32)
+            await self.search(start=f"{BATCH + 1}.0@" + "1" * 32)
+
+    async def test_a_search_cannot_begin_in_the_future(self) -> None:
+        self.lie("WRITES", self.answering(page(PageState.IDLE, BATCH + 1)), at=ALL)
+        for start in f"{BATCH + 1}", f"{BATCH + 1}.0@" + "1" * 32, f"{BATCH}.3":
+            self.assertEqual(await self.search(start=start), [End(BATCH)])
+        for start in f"{BATCH + 1}.1", f"{BATCH + 2}", "99999.0":
+            self.calls.clear()  # The fake replicas answer only so many questions.
+            with self.assertRaisesRegex(ConfigError, f"is in the future.*last batch is {BATCH}"):
+                await self.search(start=start)
 
     async def test_only_a_server_that_cannot_search_is_told_to_upgrade(self) -> None:
         self.lie("WRITES", lambda _: RefusedError("INVALID_ARGUMENT", "no such subject"), at=ALL)

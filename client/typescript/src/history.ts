@@ -85,6 +85,12 @@ export async function* history(
 
   if (at !== "1.0") await pager.check(at);
   const last = (await pager.position()).next.batch - 1;
+  const start = at.replace(/@.*/, "");
+  const [batch = 0, index = 0] = start.split(".").map(Number);
+  if (batch > (index > 0 ? last : last + 1)) {
+    throw new ConfigError(`position ${start} is in the future: the cluster's last batch is ${last}`);
+  }
+
   let reported = performance.now();
   let gap: { before: string; end: Position } | undefined;
 

@@ -74,8 +74,20 @@ await test("a replica cannot lead the search through a gap a batch at a time", a
 
 await test("a position of another history is an error even at the end", async (t) => {
   const fake = new FakeCluster(t);
-  fake.lie("WRITES", answering(page(PageState.OTHER_HISTORY, 20)), ALL);
-  await assert.rejects(search(fake, "k", `20.0@${"1".repeat(32)}`), OtherHistoryError);
+  fake.lie("WRITES", answering(page(PageState.OTHER_HISTORY, BATCH + 1)), ALL);
+  await assert.rejects(search(fake, "k", `${BATCH + 1}.0@${"1".repeat(32)}`), OtherHistoryError);
+});
+
+await test("a search cannot begin in the future", async (t) => {
+  const fake = new FakeCluster(t);
+  fake.lie("WRITES", answering(page(PageState.IDLE, BATCH + 1)), ALL);
+  for (const from of [`${BATCH + 1}`, `${BATCH + 1}.0@${"1".repeat(32)}`, `${BATCH}.3`]) {
+    assert.deepEqual(await search(fake, "k", from), [`end ${BATCH}`]);
+  }
+  const error = { name: "ConfigError", message: new RegExp(`is in the future.*last batch is ${BATCH}`) };
+  for (const from of [`${BATCH + 1}.1`, `${BATCH + 2}`, "99999.0"]) {
+    await assert.rejects(search(fake, "k", from), error);
+  }
 });
 
 await test("only a server that cannot search is told to upgrade", async (t) => {

@@ -3,6 +3,7 @@ package pbft
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -65,7 +66,7 @@ func (p *program) printKeyHistory(ctx context.Context, c *cluster, wanted keyhis
 
 	var text historyText
 	var lines []byte
-	return keyhistory.Run(ctx, private.Of(client).MirrorSource(), wanted, func(items []keyhistory.Item) error {
+	err = keyhistory.Run(ctx, private.Of(client).MirrorSource(), wanted, func(items []keyhistory.Item) error {
 		lines = lines[:0]
 		for i, item := range items {
 			switch {
@@ -79,6 +80,10 @@ func (p *program) printKeyHistory(ctx context.Context, c *cluster, wanted keyhis
 		}
 		return p.print(lines)
 	})
+	if errors.Is(err, keyhistory.ErrFuture) {
+		return cli.Misused(err)
+	}
+	return err
 }
 
 // A historyText words the items of one search.

@@ -25,6 +25,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/keyhistory"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -320,6 +321,24 @@ func TestASearchContinuesAfterAGapUntilTheNextRollback(t *testing.T) {
 				if got := search(from); !strings.Contains(got, "another history") {
 					t.Errorf("%s from %s has missed the rollback: %s", name, from, got)
 				}
+			}
+		}
+	})
+}
+
+func TestASearchCannotBeginInTheFuture(t *testing.T) {
+	testport.SimulateAt(t, withFloor, func(t *testing.T) {
+		p := startPast(t, 10)
+		searches := p.searches(t)
+		next := sure(feed.ParseCursor(searches["Go"](""))).Position
+		for name, refusal := range map[string]string{ //maporder: each by itself
+			"pbft history": "exit 2", "Go": "INVALID", "HTTP at a proxy": "400", "gRPC at a replica": "InvalidArgument",
+		} {
+			if got := searches[name](next.String()); got != next.String() {
+				t.Errorf("%s from the next batch: %s", name, got)
+			}
+			for _, from := range []string{next.Next().String(), fmt.Sprint(next.Batch + 1), "99999"} {
+				wantAll(t, searches[name](from), refusal, "is in the future", fmt.Sprint("last batch is ", next.Seen()))
 			}
 		}
 	})

@@ -70,6 +70,9 @@ func NewRequest(key []byte, from string) (r Request, err error) {
 	return r, signedanswer.CheckKey(key)
 }
 
+// ErrFuture matches the error for a search that would begin beyond the next batch.
+var ErrFuture = errors.New("is in the future")
+
 // progressEvery is the least time between two items of the kind Progress.
 const progressEvery = time.Second
 
@@ -84,6 +87,9 @@ func Run(ctx context.Context, src mirror.Source, r Request, send func([]Item) er
 	now, _, err := mirror.Now(ctx, src)
 	if err != nil {
 		return err
+	}
+	if r.From.Seen() > now.Seen() { // "No change since then" would be true, but hide the caller's mistake.
+		return fmt.Errorf("position %v %w: the cluster's last batch is %d", r.From.Position, ErrFuture, now.Seen())
 	}
 
 	query := signedanswer.WritesQuery{From: r.From, Last: now.Seen(), Key: r.Key}

@@ -111,6 +111,11 @@ class History:
         if self._at != "1.0":
             await self.pager.check(self._at)
         last = (await self.pager.position()).next.batch - 1
+        start = self._at.partition("@")[0]
+        batch, _, index = start.partition(".")
+        if (int(batch), int(index or 0)) > (last + 1, 0):
+            raise ConfigError(f"position {start} is in the future: the cluster's last batch is {last}")
+
         reported = time.monotonic()
         gap: tuple[str, Position] | None = None  # The cursor before the gap, and its end so far.
         done = False
