@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 const (
@@ -75,7 +76,11 @@ func (j *job) prepareAll(ctx context.Context) ([]prepared, error) {
 	}
 	served := slices.ContainsFunc(answers, func(a prepared) bool { return a.Err == nil })
 	if voters := j.Voters(); voters.Decide(refusals.Heard()) || (voters.Vouch(refusals.Heard()) && !served) {
-		return nil, refusal(quorum.Explain(&refusals, voters))
+		reason := quorum.Explain(&refusals, voters)
+		if j.history {
+			reason = request.AlsoAdd(reason, request.RightHistory)
+		}
+		return nil, refusal(reason)
 	}
 	return answers, nil
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/keyhistory"
@@ -18,11 +19,13 @@ import (
 // maySeeWritesNow returns nil if the caller may see who has written what. The right history shows all operations, and
 // thus all writes of kv. Those of a program are raw entries, which also need the right to mirror them.
 func (s *Server) maySeeWritesNow(ctx context.Context) error {
-	if err := s.mayNow(ctx, request.RightHistory); err != nil {
+	err := s.mayNow(ctx, request.RightHistory)
+	if replica, ok := s.backend.(backend.Selector); ok && replica.RunsKV() {
 		return err
 	}
-	if replica, ok := s.backend.(backend.Selector); ok && replica.RunsKV() {
-		return nil
+	if err != nil {
+		refusal := status.Convert(err)
+		return status.Error(refusal.Code(), request.AlsoAdd(refusal.Message(), request.RightBackup))
 	}
 	return s.mayNow(ctx, request.RightBackup)
 }

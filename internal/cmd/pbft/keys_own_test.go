@@ -105,6 +105,34 @@ func TestAMissingRightComesWithTheCommandThatAddsIt(t *testing.T) {
 	})
 }
 
+func TestTheCommandAddsAllTheRightsThatACallLacks(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: program", "rules_version: 10")
+		r.deploy(t, shelfProgram)
+		dir := t.TempDir()
+		for i, try := range []struct {
+			command string
+			code    int
+		}{
+			{"history k", exitRefused},
+			{"backup " + filepath.Join(dir, "latest"), exitFailed},
+			{"backup --stable " + filepath.Join(dir, "stable"), exitFailed},
+		} {
+			args := append(strings.Fields(try.command), "--key", r.grantKey(t, fmt.Sprint("shop", i)))
+			_, remedy, _ := strings.Cut(r.want(t, try.code, args...), strings.TrimSuffix(phrase.AddRight, "pbft"))
+			remedy, _, _ = strings.Cut(remedy, "\n")
+			if !strings.HasSuffix(remedy, "--rights submit,history,backup") {
+				t.Errorf("%s recommends %q, want both rights", try.command, remedy)
+				continue
+			}
+			newTestbed("").want(t, exitOK, strings.Fields(remedy)[1:]...)
+			settleReplicas()
+			r.want(t, exitOK, args...)
+		}
+	})
+}
+
 func TestAnAdministratorLooksAfterItsOwnClients(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()

@@ -53,6 +53,19 @@ func Lacks(err error, right Rights) bool {
 	return err != nil && strings.Contains(err.Error(), fmt.Sprintf(phrase.MissingRight, right))
 }
 
+// AlsoAdd returns the text of a refusal with one more right in the command at its end, if it has one. A call that needs
+// two rights is refused for the first, and a command that added only that one would lead to a second refusal.
+func AlsoAdd(refusal string, right Rights) string {
+	const flag = " --rights "
+	head, command, _ := strings.Cut(refusal, phrase.AddRight)
+	grant, list, _ := strings.Cut(command, flag)
+	rights, err := ParseRights(list)
+	if err != nil || Allows(rights, right) {
+		return refusal
+	}
+	return head + phrase.AddRight + grant + flag + (rights | right).String()
+}
+
 // LacksRightToRead reports whether err is the cluster's refusal for lack of a right that only allows reading.
 func LacksRightToRead(err error) bool {
 	for i := range rightNames {
