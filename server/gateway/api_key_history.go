@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
@@ -69,18 +70,19 @@ func (a api) KeyHistory(in *pbftv1.KeyHistoryRequest, out grpc.ServerStreamingSe
 
 // historyRoute returns the HTTP route of a key's history.
 func (s *Server) historyRoute() route {
-	params := map[string]uint64{"key": anyText, "from": anyText}
+	params := map[string]uint64{"key": anyText, "key_base64": anyText, "from": anyText}
 	return route{method: http.MethodGet, params: params, stream: s.serveKeyHistory}
 }
 
 // serveKeyHistory streams the changes of an entry as one JSON object per line.
 func (s *Server) serveKeyHistory(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	if !query.Has("key") { // The empty key has a history too, which would pass for that of the one that was meant.
-		writeError(w, invalid("key", "is missing: name the entry, as in /v1/history?key=greeting"))
+	key, err := keyInQuery(query)
+	if err != nil {
+		writeError(w, err)
 		return
 	}
-	wanted, err := s.historyRequest(r.Context(), []byte(query.Get("key")), query.Get("from"))
+	wanted, err := s.historyRequest(r.Context(), []byte(key), query.Get("from"))
 	if err != nil {
 		writeError(w, err)
 		return
@@ -92,11 +94,31 @@ func (s *Server) serveKeyHistory(w http.ResponseWriter, r *http.Request) {
 	}))
 }
 
+// keyInQuery returns the key that the parameters of a URL name.
+func keyInQuery(query url.Values) (string, error) {
+	var text, encoded *string
+	if query.Has("key") {
+		text = new(query.Get("key"))
+	}
+	if query.Has("key_base64") {
+		encoded = new(query.Get("key_base64"))
+	}
+
+	if text == nil && encoded == nil { // The history of the empty key would pass for that of the one that was meant.
+		return "", invalid("key", "is missing: name the entry, as in /v1/history?key=greeting")
+	}
+	return keyIn("key", text, encoded)
+}
+
 // historyRequest checks a call's fields, and its caller's rights.
 func (s *Server) historyRequest(ctx context.Context, key []byte, from string) (keyhistory.Request, error) {
 	if err := signedanswer.CheckKey(key); err != nil {
 		return keyhistory.Request{}, invalid("key", "%v", err)
 	}
+	if len(key) == 0 && s.config().StateMachine == "kv" {
+		return keyhistory.Request{}, invalid("key", "must not be empty, because kv has no such key")
+	}
+
 	r, err := keyhistory.NewRequest(key, from)
 	if err != nil {
 		return r, invalid("from", "%v", err)

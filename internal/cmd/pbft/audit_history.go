@@ -13,6 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/history/keyhistory"
 )
@@ -49,6 +50,9 @@ func (p *program) historyCommand() *cobra.Command {
 			return cli.Misused(err)
 		}
 		return p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+			if err := c.checkKeyToRead(ctx, args[0], clusterview.AskTimeout); err != nil {
+				return err
+			}
 			return p.printKeyHistory(ctx, c, wanted, *asJSON)
 		})(cmd, args)
 	}

@@ -28,13 +28,8 @@ Exit codes: 0 the key exists; 9 it does not; 8 the application answered with an
 error. "` + p.names.Self + ` help all" lists the others.`,
 		Example: p.names.Example("get colour"),
 		Args:    cli.Args(1, 1, "a key"),
-		PreRunE: func(_ *cobra.Command, args []string) error {
-			if err := checkKey(args[0]); err != nil {
-				return err
-			}
-			return checkTimeout(o.timeout)
-		},
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.get(ctx, c, &o, args[0]) }),
+		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(o.timeout) },
+		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.get(ctx, c, &o, args[0]) }),
 	}
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Second, "wait this `DURATION` for the value")
 	cmd.Flags().StringVar(&o.proofFile, "proof", "", proofUsage)
@@ -50,6 +45,9 @@ type valueJSON struct {
 }
 
 func (p *program) get(ctx context.Context, c *cluster, o *submitOptions, key string) error {
+	if err := c.checkKeyToRead(ctx, key, o.timeout); err != nil {
+		return err
+	}
 	s, err := p.openEntries(ctx, c, o, "get")
 	if err != nil {
 		return err

@@ -142,3 +142,17 @@ func checkKey(key string) error {
 	}
 	return nil
 }
+
+// checkKeyToRead is like checkKey, but a program may have stored the empty key.
+func (c *cluster) checkKeyToRead(ctx context.Context, key string, timeout time.Duration) error {
+	if key != "" {
+		return nil
+	}
+
+	ctx, cancel := c.withTimeout(ctx, timeout)
+	defer cancel()
+	if _, err := c.application(ctx); err != nil || c.runsPrograms() {
+		return err
+	}
+	return checkKey(key)
+}

@@ -280,6 +280,38 @@ func TestTheStoresWritesAreNotSentToAProgram(t *testing.T) {
 	})
 }
 
+func TestOnlyAProgramHasTheEmptyKey(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: program", "rules_version: 10")
+		r.deploy(t, shelfProgram)
+		r.want(t, exitAbsent, "get", "")
+		r.want(t, exitOK, "submit", fmt.Sprintf("put  %x", "none"))
+		r.wants(t, exitOK, "none", "get", "")
+		r.wants(t, exitOK, "put  none", "history", "")
+		openStream(t, "http://"+r.serveProxy(t, r.grantKey(t, "web", "--rights", "read"))+"/v1/history?key=", http.StatusOK)
+
+		kv := startSigned(t, "state_machine: kv")
+		kv.wants(t, exitUsage, "a key must not be empty", "get", "")
+		kv.wants(t, exitUsage, "a key must not be empty", "history", "")
+		proxy := "http://" + kv.serveProxy(t, kv.grantKey(t, "web", "--rights", "read"))
+		openStream(t, proxy+"/v1/history?key=", http.StatusBadRequest)
+	})
+}
+
+func TestAHistoryTakesItsKeyInBase64(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv")
+		r.want(t, exitOK, "put", "k", "v")
+		lines := sure(io.ReadAll(openStream(t, r.URL(2, "/v1/history?key_base64=aw=="), http.StatusOK)))
+		wantLines(t, string(lines), "put k v, end")
+		for _, query := range []string{"key=k&key_base64=aw==", "key_base64=k", "key_base64="} {
+			openStream(t, r.URL(2, "/v1/history?"+query), http.StatusBadRequest)
+		}
+	})
+}
+
 func TestTheProofOfAGetHoldsOnlyItsOwnEntry(t *testing.T) {
 	t.Parallel()
 	for _, version := range []int{9, 10} {
