@@ -113,7 +113,7 @@ export async function* history(
     const items: (Change | Gap | Progress | End)[] = page.entries.map(toChange);
     if (gap) {
       const passed = await passGap(pager, gap.before, gap.end);
-      if (isGap(page)) at = passed.resume;
+      if (isGap(page)) at = passed.next;
       items.unshift(passed);
       gap = undefined;
     }

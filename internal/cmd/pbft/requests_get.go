@@ -29,7 +29,9 @@ error. "` + p.names.Self + ` help all" lists the others.`,
 		Example: p.names.Example("get colour"),
 		Args:    cli.Args(1, 1, "a key"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(o.timeout) },
-		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.get(ctx, c, &o, args[0]) }),
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			return p.get(ctx, c, &o, args[0])
+		}),
 	}
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Second, "wait this `DURATION` for the value")
 	cmd.Flags().StringVar(&o.proofFile, "proof", "", proofUsage)
