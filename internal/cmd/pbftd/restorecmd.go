@@ -268,6 +268,9 @@ func (r *restoration) describeSettings(b *openBackup) string {
 	text := b.head.Header.DescribeSettings()
 	for _, v := range r.changes {
 		text += fmt.Sprintf("\nThe flag --set changes %s to %s.\n", v.Name, v.Value)
+		if v.Name == "state_machine" && offline.Converts(b.head.Header.Setting(v.Name), v.Value) {
+			text += "With that, own_spaces goes, and max_batch and app_version get the values that programs need.\n"
+		}
 	}
 	return text
 }
