@@ -169,6 +169,9 @@ func (l *lab) checkReleasedFeed(addr string) {
 		for got["heartbeat"] == true && i < len(released)-1 { // A slow machine sends heartbeats between the entries too.
 			got = next()
 		}
+		if position, ok := got["next"].(string); ok { // It has gained the stamp that detects a restore.
+			got["next"], _, _ = strings.Cut(position, "@")
+		}
 		if want["heartbeat"] == true && got["next"] != nil { // The position depends on the batches since the start.
 			want["next"] = got["next"]
 		}

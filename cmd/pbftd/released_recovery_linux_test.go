@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -108,7 +109,8 @@ func TestTheSealsOfVersion8OfTheRulesGoOn(t *testing.T) {
 		l.expectGreen()
 
 		// The batches before the seal have its era in their cursors.
-		if log, want := l.output("pbft dump --json"), string(l.read("after.json")); !strings.HasPrefix(log, want) {
+		log := regexp.MustCompile(`("next":"[0-9.]+)@\w+`).ReplaceAllString(l.output("pbft dump --json"), "$1")
+		if want := string(l.read("after.json")); !strings.HasPrefix(log, want) {
 			t.Errorf("the log is\n%s\nbut the release began it with\n%s", log, want)
 		}
 		if out := l.output("pbft dump --from " + l.lastLine("before.json").Resume); !strings.Contains(out, "green") {

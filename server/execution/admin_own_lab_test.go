@@ -123,7 +123,7 @@ func newLeague(t *testing.T, s terms) *league {
 func (l *league) runBatch(groups ...request.GroupView) *Output {
 	x := l.next(groups...)
 	x.Checkpoint = x.N%4 == 0
-	out := l.lab.Execute(x)
+	out := l.Execute(x)
 	if out.State != nil {
 		l.state = *out.State
 	}

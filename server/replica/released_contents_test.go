@@ -141,6 +141,9 @@ func (c *foundedCluster) observeAdministration(admin *pbftclient.Client, s *cont
 	grants, err := admin.Grants(c.ctx)
 	c.must(err)
 	for _, grant := range grants {
+		if grant.Rights == 0 { // The raise lowers the ids of a revoked name to those that it has used.
+			grant.IDs = 0
+		}
 		s.note(grant, "the grant to %s", grant.Name)
 	}
 

@@ -60,9 +60,13 @@ func (c *foundedCluster) checkEtcd(client *pbftclient.Client) {
 	}
 	const lasting = "city=Basel@6 lease 0, colour=green@4 lease 0, leader=north@5 lease 1"
 	expect(0, lasting+", lock=south@7 lease 2")
-	expect(3, "colour=amber@3 lease 0")
-	if result := keysAt(2); result.Error != op.ErrCompacted {
-		c.t.Errorf("reading revision 2 gave %+v, want the error that it is compacted", result)
+	compacted := int64(7) // A restore compacts all of the release's revisions.
+	if !c.restored {
+		compacted = 2
+		expect(3, "colour=amber@3 lease 0")
+	}
+	if result := keysAt(compacted); result.Error != op.ErrCompacted {
+		c.t.Errorf("reading revision %d gave %+v, want the error that it is compacted", compacted, result)
 	}
 	if lease := do(op.Op{Kind: op.KindTimeToLive, Lease: 1}); lease.GrantedTTL != 3600 || lease.TTL < 3000 {
 		c.t.Errorf("lease 1 has %d of %d seconds left, want most of 3600", lease.TTL, lease.GrantedTTL)

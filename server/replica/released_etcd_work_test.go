@@ -137,6 +137,10 @@ func (c *foundedCluster) checkDeletions() {
 			c.t.Errorf("%s has %d keys (%v), want %d", keys.Key, r.Response.Count, r.Error, want)
 		}
 	}
+	if c.restored { // A restore compacts the events away.
+		return
+	}
+
 	deleted := op.Span{Key: []byte("north/s/08000"), End: []byte("north/s/09500")}
 	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: last}, Spans: []op.Span{deleted}, PrevKV: true}
 	next := 8000

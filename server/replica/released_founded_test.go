@@ -47,6 +47,9 @@ type foundedCluster struct {
 	cfg    *config.Config // cfg is the configuration of the running cluster.
 	keys   []string       // keys names the key files of its replicas.
 	backup *pbftbackup.Info
+
+	restored   bool // restored is set once the cluster has begun from the backup, which is a rollback.
+	restoredAt time.Time
 }
 
 // run unpacks the sample, verifies its backup, and calls f on the fake clock. The test must not be parallel, because
@@ -140,6 +143,7 @@ func (c *foundedCluster) checkOwnStates(status *pbftclient.Status) {
 
 // restore starts a new cluster from the release's backup.
 func (c *foundedCluster) restore() {
+	c.restored, c.restoredAt = true, time.Now()
 	old := c.loadLatest()
 	files, lines := replicatest.MakeKeys(c.t, len(old.Nodes))
 	next, keyFiles := *old, map[int]string{}
@@ -168,7 +172,7 @@ func (c *foundedCluster) restore() {
 	}
 	done, err := replica.Restore(replica.RestoreOptions{
 		Backup: bytes.NewReader(c.read("backup.pbft")), Bases: bases, From: from,
-		Config: &next, KeyFiles: keyFiles,
+		Config: &next, KeyFiles: keyFiles, Rollback: c.restoredAt,
 	})
 	c.must(err)
 	if len(done.Differences) > 0 {
@@ -251,7 +255,8 @@ func (c *foundedCluster) connect(id string, key ed25519.PrivateKey) *pbftclient.
 	return client
 }
 
-// enactProposal gives the open proposal its third approval, and returns the client to which it grants access.
+// enactProposal gives the open proposal its third approval, and returns the client to which it grants access. A
+// restore has voided the proposal, so its grant is then proposed again.
 func (c *foundedCluster) enactProposal() *pbftclient.Client {
 	id, err := pbftclient.ParseProposalID(strings.TrimSpace(string(c.read("proposal.txt"))))
 	c.must(err)
@@ -264,9 +269,19 @@ func (c *foundedCluster) enactProposal() *pbftclient.Client {
 		}
 		open = open[1:]
 	}
-	if len(open) != 1 || open[0].ID != id || len(open[0].Approvals) != 2 || open[0].Needed != 3 {
+	if len(open) != 1 || open[0].ID != id || len(open[0].Approvals) != 2 || (!c.restored && open[0].Needed != 3) {
 		c.t.Fatalf("the proposals are %+v, want only %v, with 2 of 3 approvals", open, id)
 	}
+	if c.restored {
+		if open[0].State != pbftclient.ProposalVoid {
+			c.t.Fatalf("the proposal is %v after a restore, want it to be void", open[0].State)
+		}
+		c.vote(func(admin *pbftclient.Client) (*pbftclient.Plan, error) {
+			return admin.PlanGrant(c.ctx, *open[0].Grant)
+		})
+		return c.client("bob")
+	}
+
 	plan, err := admin.PlanApproval(c.ctx, id, false)
 	c.must(err)
 	effect, err := admin.Apply(c.ctx, plan)

@@ -355,6 +355,7 @@ func (c *foundedCluster) raiseBySeal() {
 const echoProgram = `def apply(op):
     words = op.split(" ")
     if words[0] == "put":
+        pbft.check_space(words[1], words[2])
         pbft.put(words[1], words[2])
     return pbft.get(words[1])
 

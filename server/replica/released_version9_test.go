@@ -12,6 +12,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/client/pbftkv"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rollback"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
@@ -220,11 +222,21 @@ func (c *foundedCluster) checkHeldLocks(holder *pbftclient.Client) {
 	}
 }
 
+// floor returns the number from which a lock counts after a restore, or 0 if there was none or the rules are too old.
+func (c *foundedCluster) floor() int64 {
+	status, err := c.admin().WaitHealthy(c.ctx)
+	c.must(err)
+	if !c.restored || status.Replicas[0].Claim.GetRulesVersion() < rules.KVFloorSince {
+		return 0
+	}
+	return rollback.FloorAt(c.restoredAt.UnixMicro())
+}
+
 func (c *foundedCluster) expectNextHolder(store *pbftkv.Store, old releasedLock) {
 	lock, err := store.Lock(c.ctx, old.Key, pbftkv.LockOptions{})
 	c.must(err)
-	if lock.Fence() != old.Fence+1 {
-		c.t.Errorf("the next holder of %s has the fencing number %d, want %d", old.Key, lock.Fence(), old.Fence+1)
+	if last := max(old.Fence, c.floor()); lock.Fence() != last+1 {
+		c.t.Errorf("the next holder of %s has the fencing number %d, want %d", old.Key, lock.Fence(), last+1)
 	}
 	c.must(lock.Unlock(c.ctx))
 }

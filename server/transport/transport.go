@@ -70,8 +70,8 @@ type Options struct {
 	Banned func(peer message.ReplicaID)
 
 	// ConfigMismatch, if not nil, is called once f+1 peers report the same configuration digest and it differs from this
-	// replica's, which means that at least one correct replica runs with different values. A peer whose hello is provisional
-	// counts only if it reports a later seal. ConfigMismatch is called at most once, and must not block.
+	// replica's, which means that at least one correct replica runs with different values. A peer whose hello is
+	// provisional counts only if it reports a later seal. ConfigMismatch is called at most once, and must not block.
 	ConfigMismatch func(Mismatch)
 	// MayAdopt, if not nil, gets the configuration digest in each hello, and reports whether the replica may yet switch
 	// to that configuration. The peer then gets no link, and does not count for ConfigMismatch. MayAdopt must not block.

@@ -90,7 +90,7 @@ class RefusalTest(ClusterTest):
 
         self.give(b'{"status":"BELOW_MIN"}')
         with self.assertRaises(ConditionError):
-            await calls.add("k", -1, 0, None, None, deadline())
+            await calls.add("k", -1, 0, None, False, None, deadline())
 
     async def test_the_beginning_of_a_result_that_is_gone_decides(self) -> None:
         for result in b"MISMATCH" + LONG, b"ERROR" + LONG:
@@ -133,7 +133,7 @@ class RefusalTest(ClusterTest):
                 lambda: calls.put("k", b"v", None, None, deadline()),
                 lambda: calls.delete("k", None, deadline()),
                 lambda: calls.cas("k", "a", "b", None, deadline()),
-                lambda: calls.add("k", 1, None, None, None, deadline()),
+                lambda: calls.add("k", 1, None, None, False, None, deadline()),
                 lambda: calls.atomic([{"op": "get", "key": "k"}], (), None, deadline()),
             ):
                 with self.assertRaisesRegex(ConfigError, f"is {application}: use"):

@@ -9,7 +9,7 @@ import (
 )
 
 // Remedy returns the end of the voters' refusals, which is the command that adds a missing right. It returns "" unless
-// f+1 of them recommend the same one, because an administrator may run it. errs holds each replica's error by its index.
+// f+1 of them recommend the same one, because an administrator may run it. errs holds each replica's error.
 func Remedy(voters quorum.Voters, errs map[int]error) string {
 	var tally quorum.Tally[string]
 	for i := range voters.All() {

@@ -3,7 +3,6 @@
 package pbftd
 
 import (
-	"crypto/ed25519"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -122,7 +121,7 @@ func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
 			admin := must(keys.MakeClient(filepath.Join(t.TempDir(), adminKey), "admin"))
 			extra += fmt.Sprintf("durability: disk\nclient_auth: signature\n"+
 				"rules_version: 1\nadmin_quorum: 2\nadmins: [%s, %s]\n",
-				crypto.FormatPublicKey(keys.Public(ed25519.PrivateKey(admin))), strings.TrimPrefix(other[0], ", key: "))
+				crypto.FormatPublicKey(keys.Public(admin)), strings.TrimPrefix(other[0], ", key: "))
 			c := replicatest.StartWith(t, t.TempDir(), files, lines, extra)
 			c.Admin = admin
 			c.RestartAll() // The new connections present the administrator's key.

@@ -12,7 +12,8 @@ import (
 // The reasons for refusing a grant or a revocation.
 const (
 	GrantChanged Text = "the grant of %q has changed since this request was made: review it and try again"
-	NotYourName  Text = "the name %q belongs to the organisation %s, so only its administrators and help desks can grant it"
+	NotYourName  Text = "the name %q belongs to the organisation %s, so only its administrators and help desks " +
+		"can grant it"
 	EndingClosed Text = "the ending of %q belongs to an organisation that was renamed or removed: " +
 		"choose a name with a present organisation's ending"
 	BadOwnName Text = "an organisation's client must be called like %q, with lower-case letters, digits, dots and " +

@@ -11,8 +11,9 @@ const (
 	// OwnSpacesOff stands for that absence in files and commands.
 	OwnSpacesOff = "off"
 
-	// MinOwnQuota and MaxOwnQuota are the bounds of the setting.
+	// MinOwnQuota is the lowest value of the setting.
 	MinOwnQuota = kib
+	// MaxOwnQuota is the highest.
 	MaxOwnQuota = tib
 )
 

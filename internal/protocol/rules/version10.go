@@ -8,8 +8,8 @@ const OwnClientsSince = 10
 // batch, and in which a space's writer can stand for all clients of an organisation.
 const OwnSpacesSince = 10
 
-// KVFloorSince is the first version of the rules in which an add of the application kv can count from the floor that the
-// last recovery has set.
+// KVFloorSince is the first version of the rules in which an add of the application kv can count from the floor that
+// the last recovery has set.
 const KVFloorSince = 10
 
 // ProgramWritesSince is the first version of the rules in which each write of a program is recorded with its author.
