@@ -167,8 +167,8 @@ func TestTheTrailRecordsASealAndARestore(t *testing.T) {
 		got := ""
 		for _, a := range page.GetActs() {
 			changes := a.GetChanges()
-			if changes[len(changes)-1].GetName() == "floor" {
-				changes = changes[:len(changes)-1]
+			if n := len(changes) - 2; n >= 0 && changes[n].GetName() == "rollback" && changes[n+1].GetName() == "floor" {
+				changes = changes[:n]
 				got += "with a floor, "
 			}
 			d := changes[len(changes)-1]
