@@ -108,6 +108,12 @@ func (c ClusterID) HashAll(tag Tag, sums []Digest, heads, bodies [][]byte) {
 	sha256pair.SumAll(sums, c.AppendPrefix(buf[:0], tag), heads, bodies)
 }
 
+// SumAll sets each sums[i] to SHA-256(heads[i] || bodies[i]), without a tag or a cluster. It is otherwise like
+// [ClusterID.HashAll].
+func SumAll[D ~[32]byte](sums []D, heads, bodies [][]byte) {
+	sha256pair.SumAll(sums, nil, heads, bodies)
+}
+
 // HashesAtOnce is a good number of messages to pass to HashAll: enough to keep the hardware busy, but few
 // enough to fit on the stack.
 const HashesAtOnce = 32

@@ -1,16 +1,14 @@
-// Command server is pbftd under its original name.
+// Command server runs replicas, like pbftd. It lacks only the commands demo and etcd, which also need a client.
+//
+// PBFT itself is in [github.com/pbft-go/pbft/server/consensus], and docs/internals/architecture.md explains the
+// folders around it.
 package main
 
 import (
 	"os"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/demo"
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
-	"github.com/pbft-go/pbft/internal/cmd/standalone"
 )
 
-func main() {
-	names := cli.As(os.Args[0], "server", "client")
-	os.Exit(pbftd.Main(names, standalone.Command(names), demo.Command(names)))
-}
+func main() { os.Exit(pbftd.Main(cli.As(os.Args[0], "server", "client"))) }

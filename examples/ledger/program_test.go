@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -22,17 +22,16 @@ import (
 
 // A contender is one of the two ledgers, and its state.
 type contender struct {
-	*merkle.Store
+	*execution.Store
 	deployment.Slots
 
 	app     statemachine.StateMachine
-	due     func(store *merkle.Store, timeUS int64, limit int) []statemachine.Timer
 	results statemachine.Results
 	events  []string
 }
 
 func inGo(testing.TB) *contender {
-	return &contender{Store: merkle.New(crypto.ClusterID{}), app: Ledger{}, due: (*merkle.Store).TakeTimers}
+	return &contender{Store: execution.NewStore(crypto.ClusterID{}), app: Ledger{}}
 }
 
 func asProgram(tb testing.TB) *contender {
@@ -41,25 +40,20 @@ func asProgram(tb testing.TB) *contender {
 		tb.Fatal(err)
 	}
 
-	runner := new(app.App)
-	store := merkle.New(crypto.ClusterID{})
-	merkle.SetOrdered(store, runner.OrderedPrefixes())
+	store := execution.NewStore(crypto.ClusterID{})
 
-	c := &contender{Store: store, Slots: deployment.Slots{Store: store}, app: runner, due: merkle.DueTimers}
+	c := &contender{Store: store, Slots: deployment.Slots{Store: store}, app: new(app.App)}
 	c.Want(string(source), app.Language, 1)
 	c.Activate(1)
 	return c
 }
 
 // timerHost implements the only part of deployment.Host that the ledger needs.
-type timerHost struct {
-	deployment.Host
-	store *merkle.Store
-}
+type timerHost struct{ deployment.Host }
 
-func (h timerHost) TimerIndexBytes() int { return merkle.TimerIndexBytes(h.store) }
+func (timerHost) TimerIndexBytes() int { return 0 }
 
-func (c *contender) Host() deployment.Host { return timerHost{store: c.Store} }
+func (c *contender) Host() deployment.Host { return timerHost{} }
 
 func (c *contender) Emit(topic string, data []byte) {
 	c.events = append(c.events, topic+" "+string(data))
@@ -78,7 +72,7 @@ func (c *contender) Atomically(f func() error) error {
 func (c *contender) apply(timeUS int64, ops ...statemachine.Op) string {
 	c.results.Reset()
 	c.events = c.events[:0]
-	timers := c.due(c.Store, timeUS, statemachine.MaxTimersPerBatch)
+	timers := c.TakeDue(timeUS)
 	c.app.Apply(&statemachine.Batch{TimeUS: timeUS, Version: 1, Ops: ops, Timers: timers}, c, &c.results)
 	return string(c.results.Get(0))
 }

@@ -8,6 +8,9 @@ const MaxReplicas = 64
 // MaxClients is the maximum value of the max_clients setting.
 const MaxClients = 1_000_000
 
+// MaxFollowed is the size, in bytes, of the largest result or event that the history keeps in full.
+const MaxFollowed = 4 << 20
+
 // PreviousRelease is the oldest release that is supported beside this one. An older cluster is upgraded through it.
 const PreviousRelease = "0.11"
 

@@ -111,8 +111,11 @@ func newest(c epochproof.Chain) epochproof.Chain {
 	return c
 }
 
+// A Piece is one part of the state in a backup.
+type Piece = execution.Piece
+
 // AppendPiece appends a piece of the state.
-func AppendPiece(b []byte, p *execution.Piece) []byte {
+func AppendPiece(b []byte, p *Piece) []byte {
 	return appendRecord(b, p.Component, p.Index, p.Data)
 }
 

@@ -101,7 +101,7 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 
 // Next returns the next piece of the state, which remains valid until the next call. At the end of the state, it
 // returns io.EOF if the state is complete and matches its certificate. ReadHistory reads the rest of the file.
-func (r *Reader) Next() (*execution.Piece, error) {
+func (r *Reader) Next() (*Piece, error) {
 	r.record.Reset()
 	kind, index, data, err := r.next()
 	switch {
@@ -121,7 +121,7 @@ func (r *Reader) Next() (*execution.Piece, error) {
 	case kind > message.History:
 		return nil, r.fail(errors.New("the end of the state is missing"))
 	}
-	p := &execution.Piece{Component: kind, Index: index, Data: data}
+	p := &Piece{Component: kind, Index: index, Data: data}
 	if err := r.check.Add(p); err != nil {
 		return nil, r.fail(err)
 	}

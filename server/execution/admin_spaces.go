@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/protocol/tenancy"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -216,7 +216,7 @@ type storeMeter struct {
 
 func (m storeMeter) SpaceUsage(_ statemachine.View, i int) int {
 	if m.chargesIndex {
-		return m.store.SpaceBytes(i) + kvop.SpaceIndexBytes(m.store, i)
+		return m.store.SpaceBytes(i) + kvstate.SpaceIndexBytes(m.store, i)
 	}
 	return m.store.SpaceBytes(i)
 }

@@ -5,11 +5,17 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
+
+// A Trier is a deployment.Runner that can tell whether a program would become active.
+type Trier interface {
+	// TryUpgrade does to st what the batch would do if the program were wanted, and returns the reason why it would not
+	// become active, or "". The caller must undo the changes.
+	TryUpgrade(b *statemachine.Batch, st statemachine.State, source string, language uint64) (failure string)
+}
 
 var errOnlyTried = errors.New("the upgrade has only been tried")
 
@@ -17,7 +23,7 @@ var errOnlyTried = errors.New("the upgrade has only been tried")
 //
 // The upgrade runs on the state itself, because a copy would take as long as the state is large. Its changes are undone
 // in the same way as those of a call that fails, and its events are dropped.
-func TryUpgrade(e *Engine, app deployment.Trier, p *request.Program, nowUS int64) (failure string) {
+func TryUpgrade(e *Engine, app Trier, p *request.Program, nowUS int64) (failure string) {
 	defer func() {
 		// A single administrator chooses this source, so a bug in the compiler must not stop the replicas.
 		if bug := recover(); bug != nil {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/deployment"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -92,7 +92,7 @@ func (h *programHost) Timers() iter.Seq2[[]byte, int64] { return h.engine.store.
 func (h *programHost) TimerIndexBytes() int { return merkle.TimerIndexBytes(h.engine.store) }
 
 func (h *programHost) SpaceIndexBytes(space int) int {
-	return kvop.SpaceIndexBytes(h.engine.store, space)
+	return kvstate.SpaceIndexBytes(h.engine.store, space)
 }
 
 // chargesExpiry reports whether the application is kv, and charges its expiring keys for their places in the index.

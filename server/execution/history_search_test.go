@@ -10,9 +10,9 @@ import (
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/program/app"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -40,7 +40,7 @@ def timer(key):
 
 func newExpiringKV() statemachine.StateMachine {
 	sm := &hostedKV{}
-	kvop.AllowExpiry(&sm.KV, func(statemachine.View, int) int { return 0 })
+	kvstate.AllowExpiry(&sm.KV, func(statemachine.View, int) int { return 0 })
 	return sm
 }
 

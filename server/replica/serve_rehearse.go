@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/execution"
@@ -21,7 +20,7 @@ var _ backend.UpgradeTrier = served{}
 
 // TryUpgrade implements backend.UpgradeTrier.
 func (b served) TryUpgrade(ctx context.Context, p *request.Program) (failure string, tried bool, err error) {
-	app, ok := b.runner.(deployment.Trier)
+	app, ok := b.runner.(execution.Trier)
 	if !ok {
 		return "", false, nil
 	}

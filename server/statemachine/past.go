@@ -1,5 +1,7 @@
 package statemachine
 
+import "github.com/pbft-go/pbft/internal/protocol"
+
 // PastReader is implemented by a [Reader] that can also answer as of an earlier batch.
 //
 // Replicas execute at slightly different times, so their answers to a read differ whenever a concurrent write affects
@@ -41,6 +43,6 @@ func Emit(st State, topic string, data []byte) {
 
 // Limits on what followers receive, in bytes.
 const (
-	MaxTopic    = 1024    // the maximum length of an event's topic
-	MaxFollowed = 4 << 20 // the size of the largest result or event that the history keeps in full
+	MaxTopic    = 1024                 // the maximum length of an event's topic
+	MaxFollowed = protocol.MaxFollowed // the size of the largest result or event that the history keeps in full
 )

@@ -2,29 +2,21 @@ package statemachine
 
 import (
 	"errors"
-	"slices"
-	"strings"
+
+	"github.com/pbft-go/pbft/internal/protocol"
 )
 
 // A Space is a key prefix with a list of writers and a quota (docs/spaces.md). The administrators define the spaces,
-// and the application enforces them, because only it knows what its keys mean.
-type Space struct {
-	Prefix  string
-	Writers []string // Writers holds the names, as [Op.Caller] returns them, that may change the keys.
-	Endings []string // Endings lets further names do so: "north" stands for all that end in "@north".
-	Quota   int      // Quota limits the size of the entries, in bytes.
-	Compact bool     // Compact lets the writers discard history that all spaces share.
-}
-
-// Lists reports whether caller is one of the writers, by its name or by its ending.
-func (s *Space) Lists(caller string) bool {
-	if slices.Contains(s.Writers, caller) {
-		return true
-	}
-
-	at := strings.LastIndexByte(caller, '@')
-	return at >= 0 && slices.Contains(s.Endings, caller[at+1:])
-}
+// and the application enforces them, because only it knows what its keys mean. It has these fields:
+//
+//	Prefix  string
+//	Writers []string // the names, as Op.Caller returns them, that may change the keys
+//	Endings []string // further names that may do so: "north" stands for all that end in "@north"
+//	Quota   int      // the limit on the size of the entries, in bytes
+//	Compact bool     // whether the writers may discard history that all spaces share
+//
+// Its method Lists(caller string) bool reports whether a caller is one of the writers, by its name or by its ending.
+type Space = protocol.Space
 
 // Spaces is a list of spaces, sorted by prefix, in which no prefix begins with another.
 type Spaces []Space
@@ -77,9 +69,8 @@ func (s Spaces) Covers(caller string, start, end []byte) bool {
 
 // These errors are the same on every replica. Their texts never change, so they may be used in results.
 var (
-	ErrNotWriter = errors.New(`permission denied: the key is in no space that this client may write; ` +
-		`"pbft space list" shows the writers`)
-	ErrQuota = errors.New(`the quota of the key's space is used up: delete keys, or ask the administrators to raise it`)
+	ErrNotWriter = errors.New(protocol.NotWriter)
+	ErrQuota     = errors.New(`the quota of the key's space is used up: delete keys, or ask the administrators to raise it`)
 )
 
 // CheckPut returns [ErrNotWriter] or [ErrQuota] if the spaces forbid caller to store value under key. A write that adds

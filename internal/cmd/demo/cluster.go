@@ -17,14 +17,13 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/files"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 	"github.com/pbft-go/pbft/internal/frontend/ui"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/demofault"
-	"github.com/pbft-go/pbft/server/storage"
-	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 const (
@@ -45,20 +44,20 @@ type cluster struct {
 }
 
 // newCluster creates the keys and the configuration. If it succeeds, the caller must call remove.
-func newCluster(app apps.App) (*cluster, error) {
+func newCluster(appSettings []byte) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "pbft-demo-")
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{dir: dir}
-	err = c.create(app)
+	err = c.create(appSettings)
 	if err != nil {
 		return nil, errors.Join(err, c.remove())
 	}
 	return c, nil
 }
 
-func (c *cluster) create(app apps.App) error {
+func (c *cluster) create(appSettings []byte) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -78,7 +77,7 @@ func (c *cluster) create(app apps.App) error {
 	}
 	secret := rand.Text()
 	id := demofault.ClusterID(secret)
-	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
+	text := fmt.Appendf(appSettings, "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
 		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
 		crypto.FormatPublicKey(keys.Public(c.admin)))
 	text = append([]byte("reply_policy: listed\nallow_reply_hosts: [localhost, 127.0.0.1]\nearly_commit: off\n"), text...)
@@ -95,7 +94,7 @@ func (c *cluster) create(app apps.App) error {
 		return err
 	}
 	for i := range replicas {
-		if err := storage.MarkFounder(c.config.ReplicaDir(i), c.config.Nodes[i].Key); err != nil {
+		if err := pbftd.MarkFounder(c.config, i); err != nil {
 			return err
 		}
 		c.processes = append(c.processes, &process{
@@ -222,7 +221,7 @@ func (c *cluster) SetEarlyCommit(on bool) error {
 	if !on {
 		text = append(text, "early_commit: off\n"...)
 	}
-	if err := file.WriteFileAtomic(c.file, text); err != nil {
+	if err := files.Replace(c.file, files.Bytes(text)); err != nil {
 		return err
 	}
 	c.early.Store(on)

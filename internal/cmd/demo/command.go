@@ -23,10 +23,10 @@ import (
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/frontend/ui"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/demofault"
 )
 
@@ -130,9 +130,9 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	if err != nil {
 		return cli.Misused(err)
 	}
-	app, err := apps.Builtin.Find(o.app)
+	appSettings, err := pbftd.AppSettings(o.app)
 	if err != nil {
-		return cli.Misused(fmt.Errorf("--app must be one of %q, got %q", apps.Builtin.Names(), o.app))
+		return err
 	}
 	if !(o.rate >= 0 && o.rate <= maxRate) { // This also refuses NaN.
 		return cli.Misused(fmt.Errorf("--rate must be between 0 and %d, got %v; use \"%s bench\" for a heavier load",
@@ -149,7 +149,7 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	if platform.Windows { // The replicas say so too, but only in their log files.
 		cli.Briefly(func() { names.Notef(stderr, "%s", platform.TrialWarning) })
 	}
-	c, err := newCluster(app)
+	c, err := newCluster(appSettings)
 	if err != nil {
 		return err
 	}

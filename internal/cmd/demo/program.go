@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/transcript"
+	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -25,7 +25,7 @@ func (o *options) readProgram(cmd *cobra.Command) (err error) {
 		}
 		o.app = rules.ProgramApp
 
-		if o.source, err = transcript.ReadProgram(o.program); err != nil {
+		if o.source, err = pbftd.ReadProgram(o.program); err != nil {
 			return cli.BadConfig(err)
 		}
 		// The banner's commands are for another terminal, which may be in another directory.

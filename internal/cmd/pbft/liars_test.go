@@ -17,7 +17,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -75,7 +74,7 @@ func TestOneReplicaCannotSpoilABackup(t *testing.T) {
 				junk := crypto.AppendBytes(crypto.AppendString(nil, "key"), make([]byte, 1<<20))
 				err := to.Send(&pbftv1.ReadBackupResponse{Data: backup.AppendHeader(nil, in.Header)})
 				for i := uint32(0); i < most && err == nil; i++ {
-					piece := &execution.Piece{Component: message.Application, Index: i, Data: junk}
+					piece := &backup.Piece{Component: message.Application, Index: i, Data: junk}
 					err = to.Send(&pbftv1.ReadBackupResponse{Data: backup.AppendPiece(nil, piece)})
 					sent.Add(1)
 				}

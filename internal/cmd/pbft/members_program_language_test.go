@@ -4,33 +4,29 @@ package pbft
 
 import (
 	"bytes"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/sandbox"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// rehearsal returns a sandbox with a backup of the cluster.
-func (r *running) rehearsal(t *testing.T) *sandbox.Sandbox {
+// rehearse plays steps against a program on a backup of the cluster, and returns the output.
+func (r *running) rehearse(t *testing.T, source, steps string) string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "backup")
-	r.want(t, exitOK, "backup", file)
-	backup, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	backup := filepath.Join(t.TempDir(), "backup")
+	r.want(t, exitOK, "backup", backup)
 
-	box, err := sandbox.FromBackup(bytes.NewReader(backup))
-	if err != nil {
-		t.Fatal(err)
+	var out strings.Builder
+	args := []string{"program", "run", sourceFile(t, source), sourceFile(t, steps), "--state", backup}
+	if code := pbftd.Run(cli.As("pbftd", "cmd/pbftd", "cmd/pbft"), args, &out); code != exitOK {
+		t.Fatalf("the rehearsal has the exit code %d:\n%s", code, &out)
 	}
-	return box
+	return out.String()
 }
 
 func TestRollbacksRehearsalsAndAuditsKnowAProgramsLanguage(t *testing.T) {
@@ -49,9 +45,8 @@ func TestRollbacksRehearsalsAndAuditsKnowAProgramsLanguage(t *testing.T) {
 		r.deploy(t, modern)
 		r.wants(t, exitOK, "4.5", "submit", "4.5")
 
-		if box := r.rehearsal(t); box.LanguageFor(old) != 0 || box.LanguageFor(secondProgram) != 1 {
-			t.Error("a rehearsal would use other languages than the cluster")
-		}
+		wantAll(t, r.rehearse(t, old, "anna: 4.5"), "runs in language 0", "refused")
+		wantAll(t, r.rehearse(t, secondProgram, "anna: 4.5"), "runs in language 1")
 		r.deploy(t, old)
 		r.wants(t, exitOK, "refused", "submit", "4.5")
 
@@ -109,13 +104,11 @@ def apply(op):
 		decide("grant", "desk", "--update", "--org", "west")
 		sees(key("erp"), "<west|>")
 
-		box := r.rehearsal(t)
+		source := r.want(t, exitOK, "program", "show")
 		for client, want := range map[string]string{
 			"west-erp": "<west|>", "guest": "<|>", "admin/arctic": "<arctic|" + north.key + ">",
 		} {
-			if got := box.Submit(statemachine.Op{Client: client})[0].Result; got != want {
-				t.Errorf("in a rehearsal, %s is %s, want %s", client, got, want)
-			}
+			wantAll(t, r.rehearse(t, source, client+": who"), "= "+want)
 		}
 	})
 }

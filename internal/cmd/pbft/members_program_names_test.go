@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // A partnership is a cluster for programs, with the organisations north and west, and their clients anna and wanda.
@@ -76,9 +75,7 @@ func TestARenamedOrganisationKeepsItsIDAndItsClients(t *testing.T) {
 		p.decide(t, "grant", "anna", "--update", "--org", "west")
 		p.sees(t, "<west west.2>", "<nordic west>")
 
-		if got := p.rehearsal(t).Submit(statemachine.Op{Client: "anna"})[0].Result; got != "<west west.2>" {
-			t.Errorf("in a rehearsal, anna is %s", got)
-		}
+		wantAll(t, p.rehearse(t, p.want(t, exitOK, "program", "show"), "anna: who"), "= <west west.2>")
 		p.wants(t, exitOK, "it merges nordic and north", "org", "name", "north=1,"+p.west.key, "--dry-run")
 	})
 }

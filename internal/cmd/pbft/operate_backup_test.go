@@ -21,11 +21,10 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -81,9 +80,12 @@ func (r *running) contents(t *testing.T, b []byte) map[string]string {
 	in, err := backup.NewReader(bytes.NewReader(b), r.Config)
 	values := map[string]string{}
 	for err == nil {
-		var p *execution.Piece
+		var p *backup.Piece
 		if p, err = in.Next(); err == nil && p.Component == 1 {
-			err = merkle.Entries(p.Data, func(k, v []byte) error { values[string(k)] = string(v); return nil })
+			for entries := crypto.NewReader(p.Data); err == nil && entries.Len() > 0; err = entries.Err() {
+				key := entries.Bytes()
+				values[string(key)] = string(entries.Bytes())
+			}
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -136,7 +138,7 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 				if err != nil {
 					return backup.AppendEnd(out)
 				}
-				out = backup.AppendPiece(out, &execution.Piece{
+				out = backup.AppendPiece(out, &backup.Piece{
 					Component: p.Component, Index: p.Index, Data: bytes.Replace(p.Data, []byte("green"), []byte("black"), 1),
 				})
 			}

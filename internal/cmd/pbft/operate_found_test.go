@@ -18,12 +18,12 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/clitest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
-	"github.com/pbft-go/pbft/server/storage"
 )
 
 // A firstDay is a cluster with keys and disks, whose replicas start without the right to found it.
@@ -122,8 +122,8 @@ func (d *firstDay) as(admin, code int, text string, args ...string) {
 func (d *firstDay) wantNoMarks() {
 	d.t.Helper()
 	time.Sleep(time.Second)
-	for i, node := range d.cfg.Nodes {
-		if storage.IsFounder(d.cfg.ReplicaDir(i), node.Key) {
+	for i := range d.cfg.Nodes {
+		if _, err := os.Stat(filepath.Join(d.cfg.ReplicaDir(i), "may-found.tmp")); err == nil {
 			d.t.Errorf("replica %d has the founding mark", i)
 		}
 	}
@@ -280,7 +280,7 @@ func TestAnInterruptedFoundingIsCompletedByRepeatingTheCommand(t *testing.T) {
 	mark := func(d *firstDay, which ...int) {
 		d.stop(which...)
 		for _, i := range which {
-			d.check(storage.MarkFounder(d.cfg.ReplicaDir(i), d.cfg.Nodes[i].Key))
+			d.check(pbftd.MarkFounder(d.cfg, i))
 		}
 		d.start(which...)
 	}

@@ -46,6 +46,15 @@ func Main(names cli.Names, extra ...*cobra.Command) int {
 	return p.main(os.Args[1:])
 }
 
+// Run is like Main, but takes the arguments, and writes all output to out. With it, the client's tests can run the
+// server's commands in their own process.
+func Run(names cli.Names, args []string, out io.Writer) int {
+	p := newProgram(names)
+	p.stdout = out
+	p.stderr = out
+	return p.main(args)
+}
+
 // program holds everything that the command line needs from its environment, so that tests can replace it.
 type program struct {
 	names          cli.Names

@@ -5,6 +5,7 @@ package etcdproxy
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -14,7 +15,6 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
-	"github.com/pbft-go/pbft/server/storage"
 )
 
 // sealAndLose runs a function, and then seals the cluster with the data that it had before.
@@ -23,7 +23,7 @@ func (l *lab) sealAndLose(doomed func()) {
 	l.Stop()
 	earlier := l.t.TempDir()
 	for i := range l.Config.Nodes {
-		if err := storage.Copy(l.DataDir(i), filepath.Join(earlier, fmt.Sprint(i))); err != nil {
+		if err := os.CopyFS(filepath.Join(earlier, fmt.Sprint(i)), os.DirFS(l.DataDir(i))); err != nil {
 			l.t.Fatal(err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -23,7 +23,7 @@ func TestRequestsInProgressTakeALimitedAmountOfMemory(t *testing.T) {
 		c.Stop()
 		const others = 128<<20 - 10<<10 // Requests count 4 KiB each, so the third one crosses the limit.
 		d.bytes.Store(others)
-		for number, want := range []consensus.Reason{consensus.OK, consensus.OK, consensus.OK, consensus.Overloaded} {
+		for number, want := range []gateway.Reason{gateway.Admitted, gateway.Admitted, gateway.Admitted, gateway.Overloaded} {
 			g := request.Group{Client: "7", Session: 1, Requests: []request.Request{
 				{Number: uint64(number), Kind: request.KindOperation, ClientTime: request.NoClientTime},
 			}}

@@ -16,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
-	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -33,29 +32,29 @@ const (
 )
 
 // Submit implements gateway.Backend. The gateway calls Forward instead.
-func (d *proxy) Submit(request.GroupView, consensus.Source, func(consensus.Reason)) consensus.Reason {
-	return consensus.NotSupported
+func (d *proxy) Submit(request.GroupView, gateway.Source, func(gateway.Reason)) gateway.Reason {
+	return gateway.NotSupported
 }
 
 // Forward submits each request of a group separately. As soon as one of them has finished, it calls decided with the
 // cluster's refusal, or with nil.
-func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consensus.Reason {
+func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) gateway.Reason {
 	return d.forward(nil, g, decided)
 }
 
 // ForwardFromStream is like Forward, for a group on the stream that ctx belongs to. It logs each write.
-func (d *proxy) ForwardFromStream(ctx context.Context, g request.GroupView, decided func(error)) consensus.Reason {
+func (d *proxy) ForwardFromStream(ctx context.Context, g request.GroupView, decided func(error)) gateway.Reason {
 	return d.forward(door.CallOf(ctx), g, decided)
 }
 
-func (d *proxy) forward(stream *door.Call, g request.GroupView, decided func(refusal error)) consensus.Reason {
+func (d *proxy) forward(stream *door.Call, g request.GroupView, decided func(refusal error)) gateway.Reason {
 	if d.bytes.Load() > maxOrderBytes {
-		return consensus.Overloaded
+		return gateway.Overloaded
 	}
 	select {
 	case d.places <- struct{}{}:
 	default:
-		return consensus.Overloaded
+		return gateway.Overloaded
 	}
 
 	size := int64(len(g.Raw) + requestCost*g.Count)
@@ -65,7 +64,7 @@ func (d *proxy) forward(stream *door.Call, g request.GroupView, decided func(ref
 		<-d.places
 		d.bytes.Add(-size)
 	})
-	return consensus.OK
+	return gateway.Admitted
 }
 
 // orderAll does the work of Forward, and returns when all requests have finished.

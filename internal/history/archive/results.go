@@ -5,9 +5,9 @@ import (
 	"iter"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // Outcome encodes the outcome of a request: its status, and whether this batch executed it.
@@ -51,7 +51,7 @@ func (v *Values) Bytes() []byte { return v.take(v.length()) }
 // and the digest instead.
 func (v *Values) Value() (value []byte, size uint64, digest crypto.Digest) {
 	size = v.length()
-	if size <= statemachine.MaxFollowed {
+	if size <= protocol.MaxFollowed {
 		return v.take(size), 0, digest
 	}
 	copy(digest[:], v.take(uint64(len(digest))))

@@ -43,7 +43,6 @@ type App struct {
 
 var (
 	_ deployment.Runner = (*App)(nil)
-	_ deployment.Trier  = (*App)(nil)
 )
 
 // MaxVersion implements statemachine.Versioned.
@@ -153,7 +152,7 @@ func (c *call) upgradeIn(b *batch, source string, language uint64) {
 	c.runIn(b)
 }
 
-// TryUpgrade implements deployment.Trier. The call is not reported, because a failure here is no fault of the cluster's
+// TryUpgrade implements execution.Trier. The call is not reported, because a failure here is no fault of the cluster's
 // program.
 func (*App) TryUpgrade(b *statemachine.Batch, st statemachine.State, source string, language uint64) string {
 	c := &call{Report: Report{Function: Upgrade}}

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/deployment"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/internal/replica/sandbox"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -92,7 +92,7 @@ type indexHost struct {
 }
 
 func (h indexHost) TimerIndexBytes() int          { return merkle.TimerIndexBytes(h.store) }
-func (h indexHost) SpaceIndexBytes(space int) int { return kvop.SpaceIndexBytes(h.store, space) }
+func (h indexHost) SpaceIndexBytes(space int) int { return kvstate.SpaceIndexBytes(h.store, space) }
 
 type hostOf struct{ store *merkle.Store }
 

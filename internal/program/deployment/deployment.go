@@ -9,7 +9,6 @@ import (
 	"log/slog"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // A Program identifies an approved program. The zero value means that there is none.
@@ -46,13 +45,6 @@ type Runner interface {
 	SetLogger(log *slog.Logger)
 	// Usage may be called from any goroutine.
 	Usage() Usage
-}
-
-// A Trier is a Runner that can tell beforehand whether a program would become active.
-type Trier interface {
-	// TryUpgrade does to st what the batch would do if the program were wanted, and returns the reason why it would not
-	// become active, or "". The caller must undo the changes.
-	TryUpgrade(b *statemachine.Batch, st statemachine.State, source string, language uint64) (failure string)
 }
 
 // Usage counts the work of programs since the process started.

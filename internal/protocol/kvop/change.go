@@ -20,7 +20,7 @@ var okBegin = OK.begin(nil)
 // into both. It reports false if it does not know what a successful operation has done.
 func AppendChanges(changes []Change, op, result []byte) (_ []Change, known bool) {
 	if string(result) == string(OK) && !IsJSON(op) && IsWrite(op) {
-		o := parseText(op)
+		o := SplitText(op)
 		return o.appendChange(changes, nil)
 	}
 	if !bytes.HasPrefix(result, okBegin) || !IsJSON(op) {
@@ -75,8 +75,8 @@ func (o *Op) appendChange(changes []Change, returned []byte) (_ []Change, known 
 	}
 }
 
-// parseText splits an operation in the text form, without validating it.
-func parseText(op []byte) (o Op) {
+// SplitText splits an operation in the text form, without validating it.
+func SplitText(op []byte) (o Op) {
 	space := []byte(" ")
 	verb, rest, _ := bytes.Cut(op, space)
 	o.Verb = Verb(verb)

@@ -48,7 +48,7 @@ func Unmet(app string, op, result []byte) string {
 		return ""
 	}
 
-	o := parseText(op)
+	o := SplitText(op)
 	if IsJSON(op) {
 		o, _ = Parse(op) // An operation that is malformed has no verb, and cannot have this result in the store.
 	}

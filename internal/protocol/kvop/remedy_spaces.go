@@ -5,13 +5,13 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/internal/protocol"
 )
 
 // SpaceRemedy returns what to do if a result refuses a write outside the caller's spaces, and "" otherwise. The frozen
 // text of that refusal says only where to look.
 func SpaceRemedy(result []byte) string {
-	if !bytes.HasPrefix(result, []byte("ERROR ")) || !refusesFor(statemachine.ErrNotWriter.Error(), result) {
+	if !bytes.HasPrefix(result, []byte("ERROR ")) || !refusesFor(protocol.NotWriter, result) {
 		return ""
 	}
 	return "begin the key with the prefix of a space that lists this client, which is usually north/ for a client such " +

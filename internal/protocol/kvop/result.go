@@ -21,8 +21,8 @@ const (
 	BelowMin Status = "BELOW_MIN"
 )
 
-// maxPageBytes is the size after which a page of keys ends, so that its result stays below 1 MiB.
-const maxPageBytes = 1000 << 10
+// MaxPageBytes is the size after which a page of keys ends, so that its result stays below 1 MiB.
+const MaxPageBytes = 1000 << 10
 
 // Append appends a result that consists of the status.
 func (s Status) Append(b []byte) []byte { return append(s.begin(b), '}') }
@@ -66,7 +66,7 @@ func (s Status) begin(b []byte) []byte { return append(b, `{"status":"`+s+`"`...
 
 // AppendPage appends the result of a List, with at most limit of the keys.
 func AppendPage(b []byte, keys iter.Seq[[]byte], limit int) []byte {
-	full := len(b) + maxPageBytes
+	full := len(b) + MaxPageBytes
 	b = append(OK.begin(b), `,"keys":[`...)
 
 	count := 0
@@ -94,7 +94,7 @@ func AppendEntries(b []byte, keys iter.Seq[[]byte], limit int, get func(key []by
 	more := false
 	for key := range keys {
 		value, _ := get(key)
-		fits := len(listed)+len(values)+len(key)+len(value) <= maxPageBytes
+		fits := len(listed)+len(values)+len(key)+len(value) <= MaxPageBytes
 		if count == limit || (count > 0 && !fits) {
 			more = true
 			break

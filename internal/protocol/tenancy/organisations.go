@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // terms holds what settings say about the organisations' own spaces.
@@ -33,15 +33,15 @@ func termsOf(settings []byte) (t terms) {
 func PrefixOf(organisation string) string { return organisation + "/" }
 
 // withOwnSpace returns a list of spaces with that of an organisation added.
-func withOwnSpace(list statemachine.Spaces, organisation string, quota int) statemachine.Spaces {
-	s := statemachine.Space{Prefix: PrefixOf(organisation), Endings: []string{organisation}, Quota: quota}
+func withOwnSpace(list []protocol.Space, organisation string, quota int) []protocol.Space {
+	s := protocol.Space{Prefix: PrefixOf(organisation), Endings: []string{organisation}, Quota: quota}
 	i, _ := Search(list, s.Prefix)
 	return slices.Insert(list, i, s)
 }
 
 // First returns the spaces with which a cluster begins, given the settings of its first batch. Settings with an epoch
 // belong to an imported or recovered state, whose keys a first space would make read-only.
-func First(settings []byte) (list statemachine.Spaces) {
+func First(settings []byte) (list []protocol.Space) {
 	t := termsOf(settings)
 	if t.quota == 0 || rules.ValuesOf(settings)["epoch"] != "" {
 		return nil
@@ -91,7 +91,7 @@ func NewChange(before, after []byte, granted Granted) *Change {
 
 // Apply returns the spaces after the change. If a newcomer's space cannot be created, it returns an error beside the
 // other spaces, because only an ordered change can be refused, and a recovery cannot.
-func (c *Change) Apply(old statemachine.Spaces) (list statemachine.Spaces, err error) {
+func (c *Change) Apply(old []protocol.Space) (list []protocol.Space, err error) {
 	for _, s := range old {
 		list = append(list, c.Follow(s))
 	}
@@ -115,7 +115,7 @@ func (c *Change) Apply(old statemachine.Spaces) (list statemachine.Spaces, err e
 }
 
 // obstacleTo returns the reason why a space cannot be added to a list, or "".
-func obstacleTo(prefix string, list statemachine.Spaces) string {
+func obstacleTo(prefix string, list []protocol.Space) string {
 	if other, overlaps := Overlap(list, prefix); overlaps {
 		return rules.PrefixTaken.With(other)
 	}
@@ -126,7 +126,7 @@ func obstacleTo(prefix string, list statemachine.Spaces) string {
 }
 
 // Follow returns a space with the endings that stand for the same organisations after the change.
-func (c *Change) Follow(s statemachine.Space) statemachine.Space {
+func (c *Change) Follow(s protocol.Space) protocol.Space {
 	// Settings that name nobody leave the clients with their organisations too, and nobody else can grant their endings.
 	if len(c.next.names) == 0 {
 		return s

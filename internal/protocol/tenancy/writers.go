@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // Nobody is the writer of a read-only space. An operation cannot simply list none, because that removes the space.
@@ -30,8 +30,8 @@ func EndingOf(writer string) string {
 }
 
 // SpaceOf returns the space that an operation sets under the given version of the rules.
-func SpaceOf(op *request.Space, version uint64) statemachine.Space {
-	s := statemachine.Space{Prefix: op.Prefix, Quota: op.Quota, Compact: op.Compact}
+func SpaceOf(op *request.Space, version uint64) protocol.Space {
+	s := protocol.Space{Prefix: op.Prefix, Quota: op.Quota, Compact: op.Compact}
 	for _, writer := range op.Writers {
 		switch ending := EndingOf(writer); {
 		case ending == "" || version < rules.OwnSpacesSince:
@@ -44,7 +44,7 @@ func SpaceOf(op *request.Space, version uint64) statemachine.Space {
 }
 
 // OpOf returns the operation that sets a space, which is also the form in which users see it.
-func OpOf(s statemachine.Space) *request.Space {
+func OpOf(s protocol.Space) *request.Space {
 	writers := slices.Clone(s.Writers)
 	for _, ending := range s.Endings {
 		writers = append(writers, "@"+ending)
@@ -58,7 +58,7 @@ func OpOf(s statemachine.Space) *request.Space {
 }
 
 // Encode returns the system entry that holds a space.
-func Encode(s statemachine.Space) []byte {
+func Encode(s protocol.Space) []byte {
 	if len(s.Endings) == 0 && len(s.Writers) > 0 {
 		return OpOf(s).AppendOp(nil)
 	}
@@ -66,12 +66,12 @@ func Encode(s statemachine.Space) []byte {
 }
 
 // Decode is the inverse of Encode.
-func Decode(entry []byte) (statemachine.Space, error) {
+func Decode(entry []byte) (protocol.Space, error) {
 	entry, marked := bytes.CutPrefix(entry, hasEndings)
 	op, err := request.ParseSpace(entry)
 	switch {
 	case err != nil:
-		return statemachine.Space{}, err
+		return protocol.Space{}, err
 	case marked:
 		return SpaceOf(op, rules.OwnSpacesSince), nil
 	}
@@ -79,14 +79,14 @@ func Decode(entry []byte) (statemachine.Space, error) {
 }
 
 // Search returns the position that a prefix has in a list of spaces, or would have, and reports whether it is there.
-func Search(list statemachine.Spaces, prefix string) (int, bool) {
-	return slices.BinarySearchFunc(list, prefix, func(s statemachine.Space, prefix string) int {
+func Search(list []protocol.Space, prefix string) (int, bool) {
+	return slices.BinarySearchFunc(list, prefix, func(s protocol.Space, prefix string) int {
 		return strings.Compare(s.Prefix, prefix)
 	})
 }
 
 // Overlap returns the prefix of a space that would have keys in common with a space of the given prefix, if any.
-func Overlap(list statemachine.Spaces, prefix string) (other string, found bool) {
+func Overlap(list []protocol.Space, prefix string) (other string, found bool) {
 	// The list is sorted and free of overlaps, so only the two neighbours can overlap.
 	switch i, _ := Search(list, prefix); {
 	case i > 0 && strings.HasPrefix(prefix, list[i-1].Prefix):
@@ -98,7 +98,7 @@ func Overlap(list statemachine.Spaces, prefix string) (other string, found bool)
 }
 
 // Quotas returns the sum of the quotas.
-func Quotas(list statemachine.Spaces) (sum int) {
+func Quotas(list []protocol.Space) (sum int) {
 	for i := range list {
 		sum += list[i].Quota
 	}

@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/crypto/sha256pair"
 )
 
 const batchSize = crypto.HashesAtOnce
@@ -42,13 +41,13 @@ func (b *Batch) Flush() {
 	for i := range n {
 		heads[i] = b.keys[i].padded(blocks[i][:], innerPad)
 	}
-	sha256pair.SumAll(inner[:], nil, heads[:n], b.texts[:n])
+	crypto.SumAll(inner[:], heads[:n], b.texts[:n])
 
 	for i := range n {
 		heads[i] = b.keys[i].padded(blocks[i][:], outerPad)
 		texts[i] = inner[i][:]
 	}
-	sha256pair.SumAll(outer[:], nil, heads[:n], texts[:n])
+	crypto.SumAll(outer[:], heads[:n], texts[:n])
 
 	for i, mac := range b.macs[:n] {
 		*mac = MAC(outer[i][:])

@@ -2,7 +2,7 @@ package apps
 
 import (
 	"github.com/pbft-go/pbft/internal/program/deployment"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 	"github.com/pbft-go/pbft/server/statemachine/log"
@@ -18,22 +18,22 @@ func Strict(sm statemachine.StateMachine) statemachine.StateMachine {
 	case log.Log:
 		return strictLog{sm}
 	case *kv.KV:
-		kvop.AllowExpiry(sm, timerIndexBytes)
+		kvstate.AllowExpiry(sm, timerIndexBytes)
 		return strictKV{StateMachine: sm, Reader: sm}
 	case *kv.WithPast:
-		kvop.AllowExpiry(sm, timerIndexBytes)
+		kvstate.AllowExpiry(sm, timerIndexBytes)
 		return strictKV{StateMachine: sm, Reader: sm}
 	}
 	return sm
 }
 
-// timerIndexBytes implements kvop.IndexMeter. Only the state in an application's own test has no host.
+// timerIndexBytes implements kvstate.IndexMeter. Only the state in an application's own test has no host.
 func timerIndexBytes(st statemachine.View, space int) int {
 	hosted, ok := st.(deployment.Hosted)
 	switch {
 	case !ok:
 		return 0
-	case space == kvop.WholeState:
+	case space == kvstate.WholeState:
 		return hosted.Host().TimerIndexBytes()
 	}
 	return hosted.Host().SpaceIndexBytes(space)
@@ -51,4 +51,4 @@ type strictKV struct {
 func (strictKV) StrictReadsSince() uint64 { return 0 }
 
 // MayBeSmall implements orderedread.Measurer.
-func (strictKV) MayBeSmall(op []byte, st statemachine.View) bool { return kvop.MayBeSmall(op, st) }
+func (strictKV) MayBeSmall(op []byte, st statemachine.View) bool { return kvstate.MayBeSmall(op, st) }

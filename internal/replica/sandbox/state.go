@@ -5,8 +5,8 @@ import (
 	"iter"
 
 	"github.com/pbft-go/pbft/internal/program/deployment"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -41,7 +41,7 @@ func (s *state) KeysDescending(start, end []byte) iter.Seq[[]byte] {
 func (s *state) TimerIndexBytes() int { return merkle.TimerIndexBytes(s.Store) }
 
 // SpaceIndexBytes implements deployment.Host.
-func (s *state) SpaceIndexBytes(space int) int { return kvop.SpaceIndexBytes(s.Store, space) }
+func (s *state) SpaceIndexBytes(space int) int { return kvstate.SpaceIndexBytes(s.Store, space) }
 
 // Emit implements statemachine.Emitter. It leaves out the records of writes, which no follower receives.
 func (s *state) Emit(topic string, data []byte) {

@@ -22,13 +22,13 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/liar"
 	"github.com/pbft-go/pbft/internal/testing/testdisk"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
-	"github.com/pbft-go/pbft/server/storage"
 )
 
 const (
@@ -98,8 +98,8 @@ func startCluster(t *testing.T, o liar.Options, app string, settings ...setting)
 		text += fmt.Sprintf("  - {host: %s, port: %d, peer_port: %d, key: %s}\n", n.Host, n.Port, n.PeerPort, n.Key)
 	}
 	c.config = must(config.Parse("", []byte(text)))
-	for i, n := range c.config.Nodes {
-		c.check(storage.MarkFounder(c.config.ReplicaDir(i), n.Key))
+	for i := range c.config.Nodes {
+		c.check(pbftd.MarkFounder(c.config, i))
 	}
 
 	o.Cluster = c.config.ClusterID

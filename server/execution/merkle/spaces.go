@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -51,7 +51,7 @@ func (s *Store) SpaceBytes(space int) int {
 }
 
 // meterPart gives the embedded field an unexported name.
-type meterPart = private.Part[kvop.SpaceIndexMeter]
+type meterPart = private.Part[kvstate.SpaceIndexMeter]
 
 // indexBytesOf returns a space's part of TimerIndexBytes.
 func (s *Store) indexBytesOf(space int) int {
@@ -72,7 +72,7 @@ func (x *spaceIndex) count(i int, key []byte, grow int) {
 
 	x.used[space] += grow
 	if IsTimer(i, key) { // A timer has a fixed size, so it has been created or removed.
-		x.indexed[space] += cmp.Compare(grow, 0) * (kvop.IndexOverhead + len(key))
+		x.indexed[space] += cmp.Compare(grow, 0) * (kvstate.IndexOverhead + len(key))
 	}
 }
 

@@ -36,7 +36,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 )
 
 // The application's state is a fixed set of buckets. The hash of a key determines its bucket, and a bucket keeps
@@ -130,7 +130,7 @@ func New(c crypto.ClusterID) *Store {
 		buckets: buckets, dirty: newBitset(), patched: newBitset(),
 		tree: newBucketTree(c, v), versions: versions{values: v, buckets: buckets}, values: v, limit: math.MaxInt,
 	}
-	private.Set(s, kvop.SpaceIndexMeter(s.indexBytesOf))
+	private.Set(s, kvstate.SpaceIndexMeter(s.indexBytesOf))
 	return s
 }
 

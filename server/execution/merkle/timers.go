@@ -7,7 +7,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -138,7 +138,7 @@ func (x *timerIndex) add(t *timer) {
 		x.byKey = make(map[string]*timer)
 	}
 	x.byKey[t.key] = t
-	x.bytes += kvop.IndexOverhead + len(t.key)
+	x.bytes += kvstate.IndexOverhead + len(t.key)
 	heap.Push(&x.byTime, t)
 }
 
@@ -146,7 +146,7 @@ func (x *timerIndex) add(t *timer) {
 func (x *timerIndex) remove(t *timer) {
 	if t != nil {
 		delete(x.byKey, t.key)
-		x.bytes -= kvop.IndexOverhead + len(t.key)
+		x.bytes -= kvstate.IndexOverhead + len(t.key)
 		heap.Remove(&x.byTime, t.position)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/internal/testing/kvmodel"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -23,12 +24,12 @@ func atomic(conditions, steps string) string {
 
 func builtIn() *WithPast {
 	sm := new(WithPast)
-	kvop.AllowExpiry(sm, func(st statemachine.View, space int) int {
+	kvstate.AllowExpiry(sm, func(st statemachine.View, space int) int {
 		store := st.(interface{ store() *merkle.Store }).store()
-		if space == kvop.WholeState {
+		if space == kvstate.WholeState {
 			return merkle.TimerIndexBytes(store)
 		}
-		return kvop.SpaceIndexBytes(store, space)
+		return kvstate.SpaceIndexBytes(store, space)
 	})
 	return sm
 }
@@ -338,7 +339,7 @@ func TestRandomOperationsMatchTheModel(t *testing.T) {
 
 		sm, model, copied := builtIn(), kvmodel.New(room), map[string]string{}
 		if version < rules.KVChargedExpirySince { // The model does not know the separate limit on the index.
-			kvop.AllowExpiry(sm, func(statemachine.View, int) int { return 0 })
+			kvstate.AllowExpiry(sm, func(statemachine.View, int) int { return 0 })
 		}
 		model.Rules = version
 		st.floor = int64(seed % 5 * 10)

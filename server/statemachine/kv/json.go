@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -44,9 +45,9 @@ func (c *jsonCommand) read(st statemachine.View, b []byte) []byte {
 	case c.malformed != nil:
 		return append(b, "ERROR "+c.malformed.Error()...)
 	case c.Verb == kvop.List && c.Values:
-		return kvop.AppendEntries(b, kvop.KeysAfter(st, c.Key, c.After), limit, st.Get)
+		return kvop.AppendEntries(b, kvstate.KeysAfter(st, c.Key, c.After), limit, st.Get)
 	case c.Verb == kvop.List:
-		return kvop.AppendPage(b, kvop.KeysAfter(st, c.Key, c.After), limit)
+		return kvop.AppendPage(b, kvstate.KeysAfter(st, c.Key, c.After), limit)
 	case c.Verb == kvop.Atomic:
 		p := newPlan(&c.Op)
 		p.evaluate(st)
@@ -67,7 +68,7 @@ func (c *jsonCommand) run(w *writer) {
 	case c.malformed != nil:
 		w.refuse(c.malformed)
 	case !c.Writes():
-		w.give(func() bool { return c.MayBeSmall(w.st) }, func(b []byte) []byte { return c.read(w.st, b) })
+		w.give(func() bool { return kvstate.OpMayBeSmall(&c.Op, w.st) }, func(b []byte) []byte { return c.read(w.st, b) })
 	case c.Verb == kvop.Atomic, c.Verb == kvop.Add, c.TTL > 0:
 		w.runAtomically(&c.Op)
 	case c.Verb == kvop.Put:

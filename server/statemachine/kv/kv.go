@@ -35,6 +35,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -52,7 +53,7 @@ type KV struct {
 }
 
 // expiryPart gives the embedded field an unexported name.
-type expiryPart = private.Part[kvop.Expiry]
+type expiryPart = private.Part[kvstate.Expiry]
 
 // window is the number of commands whose keys are prefetched at once. It is small enough that their data fits
 // in a core's private cache.
@@ -190,7 +191,7 @@ func (c *command) run(w *writer) {
 		c.json.run(w)
 	case c.lists(w.st):
 		page := kvop.Op{Verb: kvop.List, Key: c.key, After: c.rest}
-		w.give(func() bool { return page.MayBeSmall(w.st) }, func(b []byte) []byte { return c.list(w.st, b) })
+		w.give(func() bool { return kvstate.OpMayBeSmall(&page, w.st) }, func(b []byte) []byte { return c.list(w.st, b) })
 	case c.mistake() != "":
 		w.results.AddString(c.mistake())
 	case string(c.name) == "put":

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -30,7 +31,7 @@ func (c *command) list(st statemachine.View, b []byte) []byte {
 	}
 
 	page := [][]byte{okText}
-	for key := range kvop.KeysAfter(st, c.key, c.rest) {
+	for key := range kvstate.KeysAfter(st, c.key, c.rest) {
 		if len(page) > kvop.MaxListed {
 			page[0] = []byte("MORE")
 			break

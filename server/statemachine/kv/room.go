@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -30,10 +30,10 @@ func (w *writer) indexChargeOf(key []byte, expires bool) int {
 	if !expires || !w.chargesIndex {
 		return 0
 	}
-	return kvop.IndexOverhead + len(key)
+	return kvstate.IndexOverhead + len(key)
 }
 
-// chargedIndex returns what a space, or kvop.WholeState, is charged for the index.
+// chargedIndex returns what a space, or kvstate.WholeState, is charged for the index.
 func (w *writer) chargedIndex(space int) int {
 	if !w.chargesIndex {
 		return 0
@@ -47,13 +47,13 @@ func (w *writer) roomInSpace(space int) int {
 
 func (w *writer) roomInState() int {
 	used, limit := statemachine.Size(w.st)
-	return max(limit-used-w.chargedIndex(kvop.WholeState), 0)
+	return max(limit-used-w.chargedIndex(kvstate.WholeState), 0)
 }
 
 // checkPut returns the reason why the client cannot store a value under a key that does not expire, or nil. The state
 // may still refuse the value.
 func (w *writer) checkPut(key, value []byte) error {
-	if err := w.spaces.CheckPut(w.st, w.name, key, value); err != nil || w.chargedIndex(kvop.WholeState) == 0 {
+	if err := w.spaces.CheckPut(w.st, w.name, key, value); err != nil || w.chargedIndex(kvstate.WholeState) == 0 {
 		return err
 	}
 
@@ -85,7 +85,7 @@ func (w *writer) checkRoom(p *plan, growing, others []edit) {
 	}
 
 	if w.chargesIndex {
-		whole := func([]byte) int { return kvop.WholeState }
+		whole := func([]byte) int { return kvstate.WholeState }
 		if e := firstWithoutRoom(growing, others, whole, func(int) int { return w.roomInState() }); e != nil {
 			p.fail(e.step, errFull)
 		}
@@ -121,5 +121,5 @@ func firstWithoutRoom(growing, others []edit, partOf func(key []byte) int, roomI
 // together.
 func (w *writer) isIndexFull() bool {
 	_, limit := statemachine.Size(w.st)
-	return w.indexBytes(w.st, kvop.WholeState) >= limit/4
+	return w.indexBytes(w.st, kvstate.WholeState) >= limit/4
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -16,7 +17,7 @@ type writer struct {
 	past    *past // past is nil unless the store keeps earlier values.
 	timeUS  int64
 
-	indexBytes   kvop.IndexMeter
+	indexBytes   kvstate.IndexMeter
 	expiry       bool // expiry is set if keys can expire. Every timer then belongs to the entry with the same key.
 	chargesIndex bool // chargesIndex is set if a timer's place in the index counts towards the limits.
 	sparesSmall  bool // sparesSmall is set if a batch that is full still gives small results.

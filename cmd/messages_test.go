@@ -1,6 +1,6 @@
 //go:build !quick
 
-package cli_test
+package cmd_test
 
 import (
 	"fmt"
@@ -19,7 +19,7 @@ import (
 
 // This file finds the texts that users may see. advice_test.go checks them.
 
-var repository = os.DirFS("../../..")
+var repository = os.DirFS("..")
 
 // unknown stands for a part of a message that is computed at run time.
 const unknown = "X"

@@ -1,6 +1,6 @@
 //go:build !quick
 
-package cli_test
+package cmd_test
 
 import (
 	"flag"
@@ -23,8 +23,8 @@ import (
 var update = flag.Bool("update", false, "rewrite docs/commands.md")
 
 const (
-	referenceFile = "../../../docs/commands.md"
-	updateCommand = "go test ./internal/cmd/cli -update"
+	referenceFile = "../docs/commands.md"
+	updateCommand = "go test ./cmd -update"
 )
 
 // help returns what a command prints for --help.

@@ -1,4 +1,6 @@
-package kvop
+// Package kvstate holds what the key-value store shares with the replica around it: the measuring of results and of the
+// index of timers. Its operations and their encoding, which clients need too, are in package kvop.
+package kvstate
 
 import (
 	"github.com/pbft-go/pbft/internal/base/private"

@@ -1,6 +1,6 @@
 //go:build !quick
 
-package cli_test
+package cmd_test
 
 import (
 	"fmt"

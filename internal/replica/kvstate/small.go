@@ -1,10 +1,11 @@
-package kvop
+package kvstate
 
 import (
 	"bytes"
 	"cmp"
 	"iter"
 
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -12,36 +13,36 @@ import (
 // A batch whose results have reached their limit still gives small ones. Encoding each result to find its size would
 // let a few bytes of operations cost minutes, so the keys and values that it would return are measured first.
 
-// MayBeSmall is like Op.MayBeSmall, for an operation in either form. The refusal of a malformed one is small.
+// MayBeSmall is like OpMayBeSmall, for an operation in either form. The refusal of a malformed one is small.
 func MayBeSmall(op []byte, st statemachine.View) bool {
-	if IsJSON(op) {
-		o, err := ParseUnder(statemachine.RulesVersionOf(st), op)
-		return err != nil || o.MayBeSmall(st)
+	if kvop.IsJSON(op) {
+		o, err := kvop.ParseUnder(statemachine.RulesVersionOf(st), op)
+		return err != nil || OpMayBeSmall(&o, st)
 	}
 
-	o := parseText(op)
-	if o.Verb == List {
+	o := kvop.SplitText(op)
+	if o.Verb == kvop.List {
 		o.After = o.Value
 	}
-	return o.MayBeSmall(st)
+	return OpMayBeSmall(&o, st)
 }
 
-// MayBeSmall reports false if reading with the operation would return more than rules.SmallResult bytes of keys and
+// OpMayBeSmall reports false if reading with the operation would return more than rules.SmallResult bytes of keys and
 // values. It copies no value. A write is answered briefly if it is sent as a read, so for that it reports true.
-func (o *Op) MayBeSmall(st statemachine.View) bool {
+func OpMayBeSmall(o *kvop.Op, st statemachine.View) bool {
 	switch {
-	case o.Verb == List:
-		return o.pageMayBeSmall(st)
-	case o.Verb == Atomic && !o.Writes():
-		return o.getsMayBeSmall(st)
-	case o.Verb == Get, o.Verb == CAS:
+	case o.Verb == kvop.List:
+		return pageMayBeSmall(o, st)
+	case o.Verb == kvop.Atomic && !o.Writes():
+		return getsMayBeSmall(o, st)
+	case o.Verb == kvop.Get, o.Verb == kvop.CAS:
 		value, _ := st.Get(o.Key)
-		return len(value) <= rules.SmallResult || (o.Verb == CAS && bytes.Equal(value, o.Old))
+		return len(value) <= rules.SmallResult || (o.Verb == kvop.CAS && bytes.Equal(value, o.Old))
 	}
 	return true
 }
 
-func (o *Op) pageMayBeSmall(st statemachine.View) bool {
+func pageMayBeSmall(o *kvop.Op, st statemachine.View) bool {
 	count := 0
 	size := 0
 	for key := range KeysAfter(st, o.Key, o.After) {
@@ -52,7 +53,7 @@ func (o *Op) pageMayBeSmall(st statemachine.View) bool {
 		}
 
 		// A page ends before an entry that does not fit into it.
-		if count == cmp.Or(o.Limit, MaxListed) || (count > 0 && size > maxPageBytes) {
+		if count == cmp.Or(o.Limit, kvop.MaxListed) || (count > 0 && size > kvop.MaxPageBytes) {
 			break
 		}
 		if size > rules.SmallResult {
@@ -63,7 +64,7 @@ func (o *Op) pageMayBeSmall(st statemachine.View) bool {
 	return true
 }
 
-func (o *Op) getsMayBeSmall(st statemachine.View) bool {
+func getsMayBeSmall(o *kvop.Op, st statemachine.View) bool {
 	for i := range o.Conditions {
 		if c := &o.Conditions[i]; !c.Holds(st.Get(c.Key)) {
 			return true
@@ -75,7 +76,7 @@ func (o *Op) getsMayBeSmall(st statemachine.View) bool {
 		value, _ := st.Get(o.Steps[i].Key)
 		size += len(value)
 	}
-	return size <= rules.SmallResult || size > MaxGot // Beyond MaxGot, the result is an error.
+	return size <= rules.SmallResult || size > kvop.MaxGot // Beyond MaxGot, the result is an error.
 }
 
 // KeysAfter returns the keys that have a prefix and sort after a given key.
