@@ -6,7 +6,5 @@
 // a whole, such as a reply block or a bucket of state, are plain concatenations of their items. A digest is the
 // SHA-256 of tag || cluster ID || fields. Golden vectors in testdata pin these encodings; changing any of them
 // means a new protocol version.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 // docs/encoding.md specifies the encodings for other implementations.
 package crypto

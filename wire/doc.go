@@ -1,6 +1,5 @@
-// Package wire is an implementation detail that contains what the two ends of a connection have in common: message
-// encodings and gRPC settings. It neither signs nor verifies anything; package crypto defines the bytes that are
-// signed.
+// Package wire contains what the two ends of a connection have in common: message encodings and gRPC settings. It
+// neither signs nor verifies anything; package crypto defines the bytes that are signed.
 //
 // The files are:
 //   - session.go declares the messages of a session stream as plain structs.
@@ -11,6 +10,4 @@
 //   - json.go and json_*.go implement the strict JSON of the public port.
 //   - dump.go formats the entries of a dump.
 //   - follow.go encodes and formats the pages of a feed.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package wire

@@ -1,5 +1,5 @@
-// Package sha256pair is an implementation detail that hashes several messages in parallel: two at a time with the SHA
-// instructions of amd64 or, where those are missing, eight at a time with AVX-512.
+// Package sha256pair hashes several messages in parallel: two at a time with the SHA instructions of amd64 or, where
+// those are missing, eight at a time with AVX-512.
 //
 // Each round of SHA-256 depends on the previous one. A processor's SHA instructions take four cycles for two rounds,
 // but could start two independent rounds after only two cycles, so a single message leaves the unit idle half of the
@@ -10,8 +10,6 @@
 // the puts of pbft bench.
 //
 // On other processors, or with the purego build tag, the messages are hashed one at a time by crypto/sha256.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package sha256pair
 
 import "crypto/sha256"

@@ -1,5 +1,5 @@
-// Package auth is an implementation detail that tracks the access rights of clients as of the last batch that this
-// replica executed, and verifies client signatures.
+// Package auth tracks the access rights of clients as of the last batch that this replica executed, and verifies client
+// signatures.
 //
 // The checks on rights serve to refuse a request early, before it takes up room in a batch. Execution makes the final
 // decision, based on the same state on every replica, so a request that is admitted here by mistake does no harm.

@@ -1,12 +1,10 @@
-// Package consensus is an implementation detail that contains PBFT (Castro and Liskov, OSDI '99 and TOCS 2002) as a
-// pure state machine. Comments cite the specification, docs/internals/protocol.md, and use its notation (f, q, h, L, K,
-// W, M, T) and its numbered state (S11) and records (R4). The mark [differs] flags a departure from the papers.
+// Package consensus contains PBFT (Castro and Liskov, OSDI '99 and TOCS 2002) as a pure state machine. Comments cite
+// the specification, docs/internals/protocol.md, and use its notation (f, q, h, L, K, W, M, T) and its numbered state
+// (S11) and records (R4). The mark [differs] flags a departure from the papers.
 //
 // [Replica.Step] takes an [Input] and appends what the host must do to [Effects]. It starts no goroutines, reads no
 // clock, draws no random numbers, does no I/O, and never depends on map order. The same inputs produce the same
 // effects, byte for byte, so any run can be replayed from its inputs.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 //
 // # What the host must do
 //

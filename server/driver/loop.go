@@ -1,7 +1,6 @@
-// Package driver is an implementation detail that runs the consensus core and the execution engine of one replica, step
-// by step. It decides in which order effects are performed and what has to wait for what. It has no goroutines, clocks,
-// disks or sockets of its own. Package replica provides real ones and the simulator provides simulated ones, so both
-// follow the same rules.
+// Package driver runs the consensus core and the execution engine of one replica, step by step. It decides in which
+// order effects are performed and what has to wait for what. It has no goroutines, clocks, disks or sockets of its own.
+// Package replica provides real ones and the simulator provides simulated ones, so both follow the same rules.
 //
 // The package has two halves, which a real replica runs on separate goroutines:
 //
@@ -11,8 +10,6 @@
 //     It also answers reads (read.go), transfers states (state.go) and refills the history (history.go).
 //
 // None of these types is safe for concurrent use, so the host must guard the two queues with locks.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package driver
 
 import (

@@ -44,7 +44,7 @@ func (e *Engine) hasReservedEnding(name string) bool {
 // checkMove refuses to give a name to another organisation if its ending is reserved, or that of a name which would
 // follow it. Only names from before the raise can get here with such an ending.
 func (e *Engine) checkMove(name, owner string) error {
-	if !e.guardsEndings() || owner == "" || e.clients.GrantOf(name).IDs == 0 || owner == OrganisationOf(e, name) {
+	if !e.guardsEndings() || owner == "" || e.clients.GrantOf(name).IDs == 0 || owner == e.OrganisationOf(name) {
 		return nil
 	}
 
@@ -84,7 +84,7 @@ func (e *Engine) keepEndings(before, after []byte) {
 
 // CheckEndings returns an error if a seal or a restore must not replace the settings before with after, because an
 // organisation would get a name in which somebody else's client ends. Both are in the form of Config.Agreed.
-func CheckEndings(e *Engine, before, after []byte) error {
+func (e *Engine) CheckEndings(before, after []byte) error {
 	return e.checkTakenEndings(before, after, "")
 }
 
@@ -112,7 +112,7 @@ func (e *Engine) checkTakenEndings(before, after []byte, leaves string) error {
 		if !slices.Contains(taken, ending) {
 			continue
 		}
-		if owner := OrganisationOf(e, g.Name); owner == leaves || cmp.Or(renamed[owner], owner) != ending {
+		if owner := e.OrganisationOf(g.Name); owner == leaves || cmp.Or(renamed[owner], owner) != ending {
 			blockers[ending] = append(blockers[ending], g.Name)
 		}
 	}

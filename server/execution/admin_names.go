@@ -45,7 +45,7 @@ func (e *Engine) isOwnName(name string) bool {
 func (e *Engine) keeperOf(name string) string {
 	owner := rules.EndingOf(name)
 	if e.clients.GrantOf(name).IDs > 0 {
-		owner = OrganisationOf(e, name)
+		owner = e.OrganisationOf(name)
 	}
 	if !e.isOrganisation(owner) {
 		return ""
@@ -63,7 +63,7 @@ func (e *Engine) checkRevision(op *request.ConfigOp) error {
 		return rules.ErrNoRevisions
 	case *op.Revision == e.recordOf(name).revision:
 		return nil
-	case op.Grant == e.clients.GrantOf(name) && (op.Organisation == "" || op.Organisation == OrganisationOf(e, name)):
+	case op.Grant == e.clients.GrantOf(name) && (op.Organisation == "" || op.Organisation == e.OrganisationOf(name)):
 		return nil
 	}
 	return rules.GrantChanged.Err(name)
@@ -76,7 +76,7 @@ func (e *Engine) watchName(name string) (changed func()) {
 	}
 
 	old := e.clients.GrantOf(name)
-	owner := OrganisationOf(e, name)
+	owner := e.OrganisationOf(name)
 	payer, charged := e.chargeOf(name)
 	record := e.recordOf(name)
 	record.own = e.isOwnName(name)
@@ -113,10 +113,10 @@ type NameInfo struct {
 }
 
 // DescribeName returns what the state holds about a client's name.
-func DescribeName(e *Engine, name string) NameInfo {
+func (e *Engine) DescribeName(name string) NameInfo {
 	record := e.recordOf(name)
 	return NameInfo{
-		Grant: e.clients.GrantOf(name), Manager: e.Manager(name), Organisation: OrganisationOf(e, name),
+		Grant: e.clients.GrantOf(name), Manager: e.Manager(name), Organisation: e.OrganisationOf(name),
 		Own: record.own, Barred: record.barred, Revision: record.revision,
 	}
 }

@@ -18,7 +18,7 @@ import (
 func (e *Engine) owners() rules.Owners { return rules.OwnersOf(e.latestSettings()) }
 
 // OrganisationOf returns the organisation of a client's name, or "" if it has none. A managed name follows its manager.
-func OrganisationOf(e *Engine, name string) (owner string) {
+func (e *Engine) OrganisationOf(name string) (owner string) {
 	return e.clients.Register().OrganisationOf(name, e.store.Mark)
 }
 
@@ -34,7 +34,7 @@ func (e *Engine) mayOwn(name string) bool { return name == rules.Nobody || e.own
 // withOwner completes a grant that names no organisation. The name keeps its own, or else gets that of the author.
 func (e *Engine) withOwner(op request.ConfigOp, author publicKey) *request.ConfigOp {
 	if op.Grant.Rights != 0 && op.Organisation == "" {
-		op.Organisation = OrganisationOf(e, op.Grant.Name)
+		op.Organisation = e.OrganisationOf(op.Grant.Name)
 		if !e.mayOwn(op.Organisation) {
 			op.Organisation = e.organisationOfAdmin(author)
 		}
@@ -57,7 +57,7 @@ func (e *Engine) checkNote(op *request.ConfigOp) error {
 // another organisation in receipts and in the log.
 func (e *Engine) checkHolder(holder, g *request.Grant, reviewed *register.Register) error {
 	if e.cfg.RulesVersion >= rules.GuardedGrantsSince && g.Rights != 0 && e.clients.GrantOf(g.Name).IDs == 0 {
-		if other := e.owners().Resembling(g.Name); other != "" && other != OrganisationOf(e, holder.Name) {
+		if other := e.owners().Resembling(g.Name); other != "" && other != e.OrganisationOf(holder.Name) {
 			return rules.NameOfOthers.Err(g.Name, other)
 		}
 	}
@@ -127,7 +127,7 @@ func (e *Engine) reassignClients(
 	// Revoking a name cuts the link to its manager, so all owners are looked up first.
 	owners := map[string]string{}
 	for _, g := range all {
-		owners[g.Name] = OrganisationOf(e, g.Name)
+		owners[g.Name] = e.OrganisationOf(g.Name)
 	}
 
 	for _, g := range all {

@@ -63,7 +63,7 @@ func TestTheClientsOfARevokedHolderLeaveWithTheirRenamedOrganisation(t *testing.
 	}
 	c.approve(1, c.propose("old", "far-west", ""))
 	if got := c.approve(1, c.propose("new", "coast", "far-west")); c.engine.clients.GrantOf("shop").Rights != 0 {
-		t.Errorf("after %q, shop still has rights, and belongs to %q", got, OrganisationOf(c.engine, "shop"))
+		t.Errorf("after %q, shop still has rights, and belongs to %q", got, c.engine.OrganisationOf("shop"))
 	}
 }
 
@@ -71,7 +71,7 @@ func TestClientsFollowTheKeysOfTheirOrganisationAndNotItsIndex(t *testing.T) {
 	for key, want := range map[string]string{"old": "coast", "new": "west"} {
 		c := newConsortium(t)
 		result := c.approve(1, c.propose(key, "coast", ""))
-		if got := OrganisationOf(c.engine, "shop"); got != want || !strings.HasPrefix(result, "epoch") {
+		if got := c.engine.OrganisationOf("shop"); got != want || !strings.HasPrefix(result, "epoch") {
 			t.Errorf("with the %s key (%s), shop belongs to %q, want %q", key, result, got, want)
 		}
 	}
@@ -87,7 +87,7 @@ func TestFromVersion7ANamesNextHolderDoesNotGetTheClientsLeftBehind(t *testing.T
 
 		// The name west disappears while its clients keep their rights, and then coast takes it.
 		c.engine.recordBreak(request.ActSeal, settings("new", "coast"), settings("new", "west"))
-		if got := OrganisationOf(c.engine, "shop"); got != want {
+		if got := c.engine.OrganisationOf("shop"); got != want {
 			t.Errorf("under version %d, shop belongs to %q, want %q", version, got, want)
 		}
 	}

@@ -203,5 +203,5 @@ func (e *Engine) checkOtherName(holder, g *request.Grant) error {
 			return rules.DeskOfNone.Err(holder.Name, g.Name)
 		}
 	}
-	return cmp.Or(e.checkMove(g.Name, OrganisationOf(e, holder.Name)), e.checkShare(g, commonShare))
+	return cmp.Or(e.checkMove(g.Name, e.OrganisationOf(holder.Name)), e.checkShare(g, commonShare))
 }

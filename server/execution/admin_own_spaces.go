@@ -13,7 +13,7 @@ import (
 
 // FirstSpaces returns the spaces that the next batch will create before its first request, because it is the cluster's
 // first. Only that batch finds an empty audit trail.
-func FirstSpaces(e *Engine) statemachine.Spaces {
+func (e *Engine) FirstSpaces() statemachine.Spaces {
 	if acts, _ := e.pair(trailKey); acts > 0 {
 		return nil
 	}
@@ -25,7 +25,7 @@ func (e *Engine) nextSpaces() statemachine.Spaces {
 	if list := e.spaces(); len(list) > 0 {
 		return list
 	}
-	return FirstSpaces(e)
+	return e.FirstSpaces()
 }
 
 // foundSpaces creates the spaces with which a cluster begins. It runs when the audit trail begins, which a seal or a
@@ -39,7 +39,7 @@ func (e *Engine) foundSpaces(settings []byte) {
 func (e *Engine) grantedEndings() tenancy.Granted {
 	granted := tenancy.Granted{}
 	for _, g := range e.Grants() {
-		granted.Add(g.Name, OrganisationOf(e, g.Name))
+		granted.Add(g.Name, e.OrganisationOf(g.Name))
 	}
 	return granted
 }

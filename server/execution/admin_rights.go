@@ -112,7 +112,7 @@ func (e *Engine) grantAsHolder(
 	}
 
 	before := e.standingOf(grant.Name)
-	owner := OrganisationOf(e, holder.Name)
+	owner := e.OrganisationOf(holder.Name)
 	result, err := e.changeGrant(grant, manager, exec.N, e.grantableIDs(&grant), out)
 	if err == nil && grant.Rights != 0 {
 		e.setOwner(grant.Name, owner)

@@ -23,7 +23,7 @@ var errOnlyTried = errors.New("the upgrade has only been tried")
 //
 // The upgrade runs on the state itself, because a copy would take as long as the state is large. Its changes are undone
 // in the same way as those of a call that fails, and its events are dropped.
-func TryUpgrade(e *Engine, app Trier, p *request.Program, nowUS int64) (failure string) {
+func (e *Engine) TryUpgrade(app Trier, p *request.Program, nowUS int64) (failure string) {
 	defer func() {
 		// A single administrator chooses this source, so a bug in the compiler must not stop the replicas.
 		if bug := recover(); bug != nil {

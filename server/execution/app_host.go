@@ -51,7 +51,7 @@ func (h *programHost) readSettings() {
 // is gone.
 func (h *programHost) OrganisationOf(name string) string {
 	h.readSettings()
-	if owner := OrganisationOf(h.engine, name); h.organisations[owner] {
+	if owner := h.engine.OrganisationOf(name); h.organisations[owner] {
 		return owner
 	}
 	return ""
@@ -97,7 +97,7 @@ func (h *programHost) SpaceIndexBytes(space int) int {
 
 // chargesExpiry reports whether the application is kv, and charges its expiring keys for their places in the index.
 func (e *Engine) chargesExpiry() bool {
-	return RunsKV(e) && e.cfg.RulesVersion >= rules.KVChargedExpirySince
+	return e.RunsKV() && e.cfg.RulesVersion >= rules.KVChargedExpirySince
 }
 
 // chargesSpaces reports whether a timer's place in the index counts towards the quota of its space.

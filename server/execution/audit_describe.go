@@ -102,7 +102,7 @@ func newStanding(g request.Grant, manager, owner string) standing {
 }
 
 func (e *Engine) standingOf(name string) standing {
-	return newStanding(e.clients.GrantOf(name), e.clients.Register().Managers[name], OrganisationOf(e, name))
+	return newStanding(e.clients.GrantOf(name), e.clients.Register().Managers[name], e.OrganisationOf(name))
 }
 
 // compare includes the values that stay the same, so that each act shows which key got which rights.

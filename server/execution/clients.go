@@ -25,7 +25,7 @@ func (e *Engine) Lookup(name string, session, number uint64) (r request.Result, 
 }
 
 // Spent reports whether a number in a client's window was used up by a request that was not executed.
-func Spent(e *Engine, client string, number uint64) bool { return e.clients.Spent(client, number) }
+func (e *Engine) Spent(client string, number uint64) bool { return e.clients.Spent(client, number) }
 
 // IDs returns how many client ids each name has used.
 func (e *Engine) IDs() map[string]int { return e.clients.IDs() }

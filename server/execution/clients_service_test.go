@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 )
@@ -17,7 +16,7 @@ func TestAServiceIsAdvisedToReuseIDsAndToLeaveHalfOfThemFree(t *testing.T) {
 	wantAfter := func(pause time.Duration, g request.GroupView, want clienttable.ServiceIDs) {
 		t.Helper()
 		a.at(a.timeUS+pause.Microseconds(), g)
-		if got := private.Of(a.Engine).ServiceIDs("alice"); !reflect.DeepEqual(got, want) {
+		if got := a.Engine.ServiceIDs("alice"); !reflect.DeepEqual(got, want) {
 			t.Errorf("after a request of %s, the advice is %+v, want %+v", g.Client, got, want)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/replica/refill"
@@ -91,7 +90,6 @@ func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	c.HistoryKeep = cmp.Or(c.HistoryKeep, defaultHistoryKeep)
 
 	e := &Engine{cfg: c, sm: sm, store: newStore(&c), run: batchRun{blocks: make(map[blockKey]int)}}
-	private.Set(&e.privatePart, privateEngine{e: e})
 	e.changes = newChangeLog(sm)
 	e.clients = clienttable.New(clienttable.Config{
 		Params: &e.cfg.Params, Store: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,

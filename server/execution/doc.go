@@ -1,6 +1,6 @@
-// Package execution is an implementation detail that executes ordered batches, running each request exactly once. It
-// keeps the results for clients that retry, a history of the executed batches, and a digest of the whole state. It also
-// saves that state to disk and transfers it between replicas.
+// Package execution executes ordered batches, running each request exactly once. It keeps the results for clients that
+// retry, a history of the executed batches, and a digest of the whole state. It also saves that state to disk and
+// transfers it between replicas.
 //
 // Start with [Engine], which describes the goroutine rules and the invariants. The application's keys and values
 // are stored by package merkle. Package clienttable makes execution exactly-once and holds the clients' grants, and

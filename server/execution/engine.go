@@ -123,8 +123,7 @@ type Engine struct {
 	latest     cachedParams // see latestParams
 	leavers    []int        // the replicas that epochs.now lists as rules.Leaving, unless it is nil
 
-	privatePart // what only the rest of this module may use
-	keyHost     *keyHost
+	keyHost *keyHost
 
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch

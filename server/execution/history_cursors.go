@@ -8,7 +8,7 @@ func (e *Engine) stampOf(x *LogEntry) feed.Stamp {
 
 // CursorAfter returns the cursor that follows batch n. It has no stamp if the history lacks that batch, unless the
 // batch is the last one.
-func CursorAfter(e *Engine, n uint64) feed.Cursor {
+func (e *Engine) CursorAfter(n uint64) feed.Cursor {
 	c := feed.Cursor{Position: feed.Position{Batch: n + 1}}
 	if n > 0 && n == e.lastN {
 		c.Stamp = feed.Stamp{Era: feed.EraOf(e.cfg.Cluster, e.Epoch()), TimeUS: e.lastTimeUS}
@@ -21,7 +21,7 @@ func CursorAfter(e *Engine, n uint64) feed.Cursor {
 
 // Locate says how a cursor relates to the engine's history. A cursor beyond the last batch is foreign, but the engine
 // may merely be behind, so that verdict needs a quorum.
-func Locate(e *Engine, c feed.Cursor) feed.Standing {
+func (e *Engine) Locate(c feed.Cursor) feed.Standing {
 	n := c.Seen()
 	switch {
 	case !c.Stamped() || n == 0:
@@ -30,7 +30,7 @@ func Locate(e *Engine, c feed.Cursor) feed.Standing {
 		return feed.Foreign
 	}
 
-	if own := CursorAfter(e, n); own.Stamped() {
+	if own := e.CursorAfter(n); own.Stamped() {
 		if own.Stamp.Matches(c.Stamp) {
 			return feed.Within
 		}
@@ -48,7 +48,7 @@ func Locate(e *Engine, c feed.Cursor) feed.Standing {
 	}
 
 	// Only this cluster has executed the batches after the last rollback.
-	if last := LastRollback(e); last.Happened() && n > last.Batch && !era.SameCluster(c.Stamp.Era) {
+	if last := e.LastRollback(); last.Happened() && n > last.Batch && !era.SameCluster(c.Stamp.Era) {
 		return feed.Foreign
 	}
 	return feed.Trimmed

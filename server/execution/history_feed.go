@@ -18,11 +18,11 @@ const maxPageRead = 2 * feed.PageBytes
 // Page returns the next page of a feed, starting at the given position. It reports false if the batch at that
 // position has not been executed yet. The page stays valid, because it aliases only memory that is never modified.
 func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
-	return PageUpTo(e, kind, from, e.lastN)
+	return e.PageUpTo(kind, from, e.lastN)
 }
 
 // PageUpTo is like Engine.Page, but treats the batches after last as if they had not been executed.
-func PageUpTo(e *Engine, kind feed.Kind, from feed.Position, last uint64) (feed.Page, bool) {
+func (e *Engine) PageUpTo(kind feed.Kind, from feed.Position, last uint64) (feed.Page, bool) {
 	last = min(last, e.lastN)
 	if from.Batch > last {
 		return feed.Page{}, false

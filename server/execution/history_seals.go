@@ -12,7 +12,7 @@ import (
 var sealsKey = []byte("B")
 
 // ListSeal adds a seal to the state. It begins the given epoch, and last is the last batch of that epoch's first state.
-func ListSeal(e *Engine, epoch, last uint64) {
+func (e *Engine) ListSeal(epoch, last uint64) {
 	earlier, _ := e.store.Mark(sealsKey)
 	list := append([]byte(nil), earlier...)
 	list = crypto.AppendU64(list, uint64(feed.EraOf(e.cfg.Cluster, epoch)))
@@ -21,7 +21,7 @@ func ListSeal(e *Engine, epoch, last uint64) {
 }
 
 // ListedSeals yields the era and the last batch of each seal that ListSeal has added, oldest first.
-func ListedSeals(e *Engine) iter.Seq2[feed.Era, uint64] {
+func (e *Engine) ListedSeals() iter.Seq2[feed.Era, uint64] {
 	return func(yield func(feed.Era, uint64) bool) {
 		list, _ := e.store.Mark(sealsKey)
 		for in := crypto.NewReader(list); in.Len() > 0 && in.Err() == nil; {
@@ -34,4 +34,4 @@ func ListedSeals(e *Engine) iter.Seq2[feed.Era, uint64] {
 
 // EventsFingerprint returns a checksum of the events of the batch that has just been executed. It is 0 if there are
 // none, and under rules before rules.SealsSince.
-func EventsFingerprint(e *Engine) uint64 { return e.run.events.fingerprint }
+func (e *Engine) EventsFingerprint() uint64 { return e.run.events.fingerprint }

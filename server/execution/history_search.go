@@ -27,7 +27,7 @@ var errNoWrites = errors.New("only the applications kv and program keep the hist
 	`"pbft dump" lists the operations of any application`)
 
 // CheckWrites returns why the history cannot be searched for the writes of a key, or nil.
-func CheckWrites(e *Engine) error {
+func (e *Engine) CheckWrites() error {
 	first, _ := e.sourceOf(1)
 	switch {
 	case first == kvLog, e.recordsWrites():
@@ -213,7 +213,7 @@ type numbered struct {
 // administratorsIn returns the keys that have signed the administrators' operations in a batch.
 func (e *Engine) administratorsIn(batch *LogEntry) map[numbered]publicKey {
 	signers := map[numbered]publicKey{}
-	for item := range (privateEngine{e}).Items(batch.Header.N) {
+	for item := range e.Items(batch.Header.N) {
 		if client := string(item.Group.Client); item.Applied() && request.NameOf(client) == request.AdminClient {
 			var key publicKey
 			copy(key[:], item.Group.Signature) // It begins with the key, unless clients had none at the time.

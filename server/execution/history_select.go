@@ -9,7 +9,7 @@ import (
 
 // VisitLabels passes the key of each change of batch n to visit, or the topic of each event, and returns the batch's
 // era. It reports false if those entries are not known.
-func VisitLabels(e *Engine, kind feed.Kind, n uint64, visit func(label []byte)) (feed.Era, bool) {
+func (e *Engine) VisitLabels(kind feed.Kind, n uint64, visit func(label []byte)) (feed.Era, bool) {
 	from := feed.Position{Batch: n}
 	builder := newPageBuilder(e, kind, from)
 	builder.visit = visit
@@ -20,7 +20,7 @@ func VisitLabels(e *Engine, kind feed.Kind, n uint64, visit func(label []byte)) 
 }
 
 // RunsKV reports whether the application is exactly kv. It may be called on any goroutine.
-func RunsKV(e *Engine) bool { return e.changes.derived }
+func (e *Engine) RunsKV() bool { return e.changes.derived }
 
 // readerDates holds the batches in which the names' current keys got the right to read. It is an index of the audit
 // trail, which only ever grows, so it stays valid when the state is replaced.
@@ -32,7 +32,7 @@ type readerDates struct {
 
 // FirstVisibleChange returns the first batch whose changes a name may see. A name that may only read could have read
 // each value that has been written since its grant, but not the earlier ones.
-func FirstVisibleChange(e *Engine, name string) uint64 {
+func (e *Engine) FirstVisibleChange(name string) uint64 {
 	seesAll := request.Allows(e.clients.GrantOf(name).Rights, request.RightBackup|request.RightHistory)
 	if seesAll || !e.cfg.Limits.Signed || name == request.AdminClient {
 		return 0

@@ -27,7 +27,7 @@ var sourcesKey = []byte("W")
 
 // RecordConversion notes that all batches so far were executed by kv. A restore that turns kv into a cluster that runs
 // programs must call it after it has adopted the state, and before the next batch. It works under all rules.
-func RecordConversion(e *Engine) { e.setPair(sourcesKey, e.lastN, 0) }
+func (e *Engine) RecordConversion() { e.setPair(sourcesKey, e.lastN, 0) }
 
 func (e *Engine) recordsWrites() bool {
 	return e.cfg.Limits.Programs && e.cfg.RulesVersion >= rules.ProgramWritesSince
@@ -156,7 +156,7 @@ func visitRecords(events *archive.Values, visit func(*write)) (known bool) {
 
 // HideWrites removes from a record of the history whatever shows a program's writes, for a reader who may not see its
 // entries. The link goes too, because its digests would confirm a guess at a value.
-func HideWrites(e *Engine, r *archive.Record) {
+func (e *Engine) HideWrites(r *archive.Record) {
 	if source, _ := e.sourceOf(r.Header.N); source == programEvents {
 		r.Keep(archive.Parts(0).With(archive.Batch).With(archive.Results))
 	}

@@ -50,7 +50,7 @@ func (h *keyHost) OrganisationOf(name string) string {
 		return h.adminOwners[name]
 	}
 
-	if owner := OrganisationOf(h.engine, name); slices.Contains(h.organisations, owner) {
+	if owner := h.engine.OrganisationOf(name); slices.Contains(h.organisations, owner) {
 		return owner
 	}
 	return ""
@@ -109,7 +109,7 @@ func (e *Engine) storeVerdict(item *batchRequest) {
 
 // FindKey answers a question about an idempotency key. It returns the key's encoded record, or nil if the key is
 // unknown.
-func FindKey(e *Engine, question []byte) []byte {
+func (e *Engine) FindKey(question []byte) []byte {
 	if record := e.keys.Find(idempotency.ParseQuestion(question)); record != nil {
 		return record.Bytes()
 	}

@@ -18,7 +18,7 @@ var errNoIndex = errors.New("the application has no index of its keys, so it can
 	"and log has no entries")
 
 // CheckChanges returns why the engine has no feed of changes, or nil.
-func CheckChanges(e *Engine) error {
+func (e *Engine) CheckChanges() error {
 	switch {
 	case len(e.changes.prefixes) == 0:
 		return errNoIndex
@@ -30,15 +30,15 @@ func CheckChanges(e *Engine) error {
 }
 
 // CheckMirror returns why the keys with a prefix cannot be mirrored, or nil.
-func CheckMirror(e *Engine, prefix string) error {
-	if err := CheckChanges(e); err != nil {
+func (e *Engine) CheckMirror(prefix string) error {
+	if err := e.CheckChanges(); err != nil {
 		return err
 	}
-	return CheckIndex(e, prefix)
+	return e.CheckIndex(prefix)
 }
 
 // CheckIndex returns why the keys with a prefix cannot be listed, or nil.
-func CheckIndex(e *Engine, prefix string) error {
+func (e *Engine) CheckIndex(prefix string) error {
 	indexed := e.changes.prefixes
 	if len(indexed) == 0 {
 		return errNoIndex
@@ -55,7 +55,7 @@ func CheckIndex(e *Engine, prefix string) error {
 //
 // It reports false if the engine cannot tell. It keeps what later batches overwrite only for a while after each call,
 // so writers pay nothing while nobody copies, and a reader's first attempt may fail.
-func EntriesAt(e *Engine, n uint64, prefix string, start []byte) (iter.Seq2[[]byte, []byte], bool) {
+func (e *Engine) EntriesAt(n uint64, prefix string, start []byte) (iter.Seq2[[]byte, []byte], bool) {
 	past := &e.changes.past
 	if past.until == 0 {
 		past.first = e.lastN

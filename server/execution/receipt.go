@@ -27,7 +27,7 @@ func (e *Engine) ReceiptIn(n uint64, client string, number uint64) (request.Rece
 		result = request.Result{Number: number, Status: request.StatusOK, N: n, Tombstone: true}
 	}
 
-	for item := range (privateEngine{e}).Items(n) {
+	for item := range e.Items(n) {
 		if !item.Executed || item.Number != number || string(item.Group.Client) != client {
 			continue
 		}

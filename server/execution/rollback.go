@@ -13,12 +13,12 @@ import (
 )
 
 // LastRollback returns what the state remembers of the recoveries that may have lost answered writes.
-func LastRollback(e *Engine) rollback.Record { return rollback.Read(e.store) }
+func (e *Engine) LastRollback() rollback.Record { return rollback.Read(e.store) }
 
 // RollBack records that the batches after the last one may have been lost, voids the open proposals, and bars some
 // clients' keys. timeUS is the time in the recovery's plan. It must be called after RecordSeal or RecordRestore.
-func RollBack(e *Engine, timeUS int64, barred ...request.Key) {
-	record := LastRollback(e).Then(timeUS, e.lastN)
+func (e *Engine) RollBack(timeUS int64, barred ...request.Key) {
+	record := e.LastRollback().Then(timeUS, e.lastN)
 	record.Write(e.store)
 	e.auditRollback(record)
 
@@ -84,7 +84,7 @@ func (e *Engine) bar(keys []request.Key) {
 
 // EditEntries lets a rollback change the application's entries, regardless of max_state_bytes and of any quota. The
 // application is not told, so the engine may execute only null batches afterwards. dateUS is the state's date.
-func EditEntries(e *Engine, edit func(st statemachine.State, dateUS int64)) {
+func (e *Engine) EditEntries(edit func(st statemachine.State, dateUS int64)) {
 	defer e.store.SetLimit(e.store.Limit())
 	e.store.SetLimit(math.MaxInt)
 	merkle.SetRationing(e.store, false)
@@ -92,10 +92,10 @@ func EditEntries(e *Engine, edit func(st statemachine.State, dateUS int64)) {
 }
 
 // Entries returns the application's entries. They are valid until the engine is next used.
-func Entries(e *Engine) statemachine.View { return e.store }
+func (e *Engine) Entries() statemachine.View { return e.store }
 
 // HasSpaces reports whether the state has spaces, even if no batch has been executed since it was loaded.
-func HasSpaces(e *Engine) bool { return len(e.storedSpaces()) > 0 }
+func (e *Engine) HasSpaces() bool { return len(e.storedSpaces()) > 0 }
 
 // Floor returns the floor that the last rollback has set, for statemachine.FloorOf.
 func (s *appState) Floor() int64 { return rollback.Read(s.Store).Floor() }

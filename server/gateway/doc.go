@@ -30,6 +30,4 @@
 //	errors.go                  the errors of all protocols
 //
 // The limits on gRPC's own buffers are enforced by package grpclimit.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package gateway

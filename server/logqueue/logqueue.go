@@ -1,8 +1,5 @@
-// Package logqueue is an implementation detail that makes logging asynchronous. A write to a log can block, for example
-// on a pipe that nobody reads, a stopped terminal or a hung disk, and a replica's event loop must not be held up by
-// that.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
+// Package logqueue makes logging asynchronous. A write to a log can block, for example on a pipe that nobody reads, a
+// stopped terminal or a hung disk, and a replica's event loop must not be held up by that.
 package logqueue
 
 import (

@@ -1,5 +1,5 @@
-// Package message is an implementation detail that defines the protocol's messages as plain structs, together with
-// their canonical encodings and the checks that need no replica state.
+// Package message defines the protocol's messages as plain structs, together with their canonical encodings and the
+// checks that need no replica state.
 //
 // By the time a message reaches the consensus core, the transport has decoded it, identified its sender and verified
 // its signatures, including nested ones.

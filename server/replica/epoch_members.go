@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/setup"
@@ -132,9 +131,8 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: setup.Limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
 		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), evidence.Messages) },
-		Banned: (*handler)(r).banned, MayAdopt: r.hasOlderRules,
+		Banned: (*handler)(r).banned, MayAdopt: r.hasOlderRules, Provisional: r.provisional,
 	}
-	private.Set(&o, r.provisional)
 	return transport.New(o, (*handler)(r))
 }
 

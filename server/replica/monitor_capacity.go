@@ -7,7 +7,6 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -27,7 +26,7 @@ type capacity struct {
 // idle, and so would a warning about a load that has ended.
 func capacityOf(e *execution.Engine) capacity {
 	nowUS := max(time.Now().UnixMicro(), e.TimeUS())
-	keys := private.Of(e).Keys()
+	keys := e.Keys()
 
 	c := capacity{Capacity: e.Capacity(), keyWarnings: keys.Warnings(nowUS, protocol.MaxListedQuotas)}
 	c.IdempotencyShare = keys.Usage(nowUS).Share

@@ -12,7 +12,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -137,7 +136,7 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 	case pbftv1.Subject_SUBJECT_GROUP:
 		return b.draftGroup(draft, question)
 	case pbftv1.Subject_SUBJECT_KEY:
-		b.setAnswer(draft, question, "", execution.FindKey(engine, question.Op))
+		b.setAnswer(draft, question, "", engine.FindKey(question.Op))
 	default:
 		result, err := b.pageAnswer(engine, question, read)
 		if err != nil {

@@ -76,7 +76,7 @@ func (f *feeds) advance(e *execution.Engine) {
 
 	for _, kind := range []feed.Kind{feed.Events, feed.Changes} {
 		f.watched(kind).Advance(n, func(batch uint64, visit func(label []byte)) (feed.Era, bool) {
-			return execution.VisitLabels(e, kind, batch, visit)
+			return e.VisitLabels(kind, batch, visit)
 		})
 	}
 
@@ -218,7 +218,7 @@ func (p *sharedPage) fill(x *executor) {
 		p.once.Do(func() {
 			defer close(p.done)
 			if p.kind == feed.Changes {
-				if p.err = cannotMirror(execution.CheckChanges(e)); p.err != nil {
+				if p.err = cannotMirror(e.CheckChanges()); p.err != nil {
 					return
 				}
 			}

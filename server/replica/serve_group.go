@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -53,7 +52,7 @@ type groupedWrite struct {
 // are known and fit into a response.
 func (b served) writesOf(query signedanswer.GroupQuery, n uint64) (writes []groupedWrite) {
 	room := signedanswer.MaxGroupResults
-	for item := range private.Of(b.exec.Engine).Items(n) {
+	for item := range b.exec.Engine.Items(n) {
 		if !item.Applied() || item.Group.Session != query.Session || string(item.Group.Client) != query.Client {
 			continue
 		}

@@ -73,7 +73,7 @@ func (b served) scanHistory(
 			for r := range e.Records(span.First, span.Last, bodies) {
 				size += weight(r)
 				if !caller.SeesWrites {
-					execution.HideWrites(e, r)
+					e.HideWrites(r)
 				}
 				a.records = append(a.records, r)
 				if size >= partBytes {

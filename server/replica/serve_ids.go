@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution"
 )
@@ -26,6 +25,6 @@ func (b served) IDsFrom(ctx context.Context, first string, limit int) ([]string,
 // ServiceIDs returns the ids among which the processes of a name spread out.
 func (b served) ServiceIDs(ctx context.Context, name string) (clienttable.ServiceIDs, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) clienttable.ServiceIDs {
-		return private.Of(e).ServiceIDs(name)
+		return e.ServiceIDs(name)
 	})
 }

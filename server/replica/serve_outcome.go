@@ -32,7 +32,7 @@ func (b served) draftOutcome(asker int, d *backend.Draft, q *message.FetchSignat
 	switch result, session := engine.Lookup(query.Client, 0, query.Number); {
 	case result.Status == request.StatusOK:
 		b.setAnswer(d, q, "", signedanswer.ExecutedUnder(session))
-	case execution.Spent(engine, query.Client, query.Number):
+	case engine.Spent(query.Client, query.Number):
 		b.setAnswer(d, q, "", signedanswer.ClosedUnused())
 	case query.Number >= low:
 		d.Err = status.Errorf(codes.NotFound, "request %d of client %q has not been executed yet",

@@ -23,7 +23,7 @@ func (b served) pageAnswer(e *execution.Engine, q *message.FetchSignature, read 
 		return b.feedPage(e, q)
 	case len(q.Op) > 0:
 		cursor, err := feed.ParseCursor(string(q.Op))
-		if reused := cursor.Reused(execution.LastRollback(e)); reused != nil {
+		if reused := cursor.Reused(e.LastRollback()); reused != nil {
 			return signedanswer.EncodeReused(reused), nil
 		}
 		return signedanswer.EncodeStanding(cursor, b.seals.Locate(e, cursor)), err
@@ -40,13 +40,13 @@ func (b served) feedPage(e *execution.Engine, question *message.FetchSignature) 
 	kind := signedanswer.Feeds[subject]
 	q, err := signedanswer.ParsePageQuery(subject, question.Op)
 	if err == nil && kind == feed.Changes {
-		err = cannotMirror(execution.CheckMirror(e, q.Prefix))
+		err = cannotMirror(e.CheckMirror(q.Prefix))
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	if reused := q.From.Reused(execution.LastRollback(e)); reused != nil {
+	if reused := q.From.Reused(e.LastRollback()); reused != nil {
 		return signedanswer.EncodeReused(reused), nil
 	}
 
@@ -92,7 +92,7 @@ func callerOfPage(e *execution.Engine, q *message.FetchSignature) (string, error
 
 	query, _ := signedanswer.ParsePageQuery(pbftv1.Subject_SUBJECT_CHANGES, q.Op) // feedPage has checked it.
 	switch {
-	case query.From.Batch >= execution.FirstVisibleChange(e, request.NameOf(q.Caller)):
+	case query.From.Batch >= e.FirstVisibleChange(request.NameOf(q.Caller)):
 		return "", nil
 	case q.Caller == "": // Only a faulty replica asks this, and every client would accept the answer.
 		return "", status.Error(codes.PermissionDenied, "a question about changes must name its caller")
@@ -108,9 +108,9 @@ func (b served) statePage(e *execution.Engine, op []byte, n uint64) ([]byte, err
 	}
 
 	// A copy is useless without the changes that follow it, but a get or a page needs none.
-	check := execution.CheckMirror
+	check := (*execution.Engine).CheckMirror
 	if q.Limit > 0 {
-		check = execution.CheckIndex
+		check = (*execution.Engine).CheckIndex
 	}
 	if err := check(e, q.Prefix); err != nil {
 		return nil, cannotMirror(err)
@@ -119,7 +119,7 @@ func (b served) statePage(e *execution.Engine, op []byte, n uint64) ([]byte, err
 	if b.seals.Locate(e, q.After) != feed.Within {
 		return signedanswer.EncodeNoState(), nil
 	}
-	entries, known := execution.EntriesAt(e, n, q.Prefix, q.Start)
+	entries, known := e.EntriesAt(n, q.Prefix, q.Start)
 	if !known || n < q.After.Seen() {
 		return nil, errNotCurrent
 	}

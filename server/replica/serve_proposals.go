@@ -34,7 +34,7 @@ func (b served) DescribeNames(ctx context.Context, names []string) ([]execution.
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) []execution.NameInfo {
 		described := make([]execution.NameInfo, len(names))
 		for i, name := range names {
-			described[i] = execution.DescribeName(e, name)
+			described[i] = e.DescribeName(name)
 		}
 		return described
 	})

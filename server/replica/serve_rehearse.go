@@ -26,7 +26,7 @@ func (b served) TryUpgrade(ctx context.Context, p *request.Program) (failure str
 	}
 
 	failure, err = inspectExecutor(inBulk(ctx), b.exec, func(e *execution.Engine) string {
-		return execution.TryUpgrade(e, app, p, time.Now().UnixMicro())
+		return e.TryUpgrade(app, p, time.Now().UnixMicro())
 	})
 	return failure, true, err
 }

@@ -29,7 +29,7 @@ func (f *feeds) watched(kind feed.Kind) *watchlist.List {
 }
 
 // RunsKV implements backend.Selector.
-func (b served) RunsKV() bool { return execution.RunsKV(b.exec.Engine) }
+func (b served) RunsKV() bool { return b.exec.Engine.RunsKV() }
 
 // Shorten implements backend.Selector.
 func (b served) Shorten(s feed.Selection) { b.exec.feeds.watched(s.Kind).Restart(s.Prefix) }
@@ -73,7 +73,7 @@ func (b served) watchForPeer(peer int, q *message.FetchSignature) {
 
 // LastRollback implements backend.Selector.
 func (b served) LastRollback(ctx context.Context) (rollback.Record, error) {
-	return askExecutor(inBulk(ctx), b.exec, execution.LastRollback)
+	return askExecutor(inBulk(ctx), b.exec, (*execution.Engine).LastRollback)
 }
 
 // PageEnd implements backend.Selector.
@@ -103,7 +103,7 @@ func (x *executor) firstVisible(p pageName) uint64 {
 	if p.kind != feed.Changes {
 		return 0
 	}
-	return execution.FirstVisibleChange(x.Engine, p.reader)
+	return x.Engine.FirstVisibleChange(p.reader)
 }
 
 // longPage is like plainPage, but first skips the batches that are known to have none of the selected entries. Two

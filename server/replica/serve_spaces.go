@@ -43,7 +43,7 @@ func forecastCharges(e *execution.Engine, out *pbftv1.ListSpacesResponse) {
 	st, _ := e.Meter()
 	hosted, ok := st.(deployment.Hosted)
 	version := statemachine.RulesVersionOf(st)
-	inKV := version < rules.KVChargedExpirySince && execution.RunsKV(e)
+	inKV := version < rules.KVChargedExpirySince && e.RunsKV()
 	inProgram := version < rules.ChargedSpacesSince && e.Program().Language >= deployment.ChargedTimersSince
 	if !ok || e.Timers() == 0 || (!inKV && !inProgram) {
 		return
@@ -65,7 +65,7 @@ func spacesOf(e *execution.Engine) (all []*pbftv1.Space) {
 	}
 
 	// No request can get ahead of these, so they are as good as in force.
-	for _, s := range execution.FirstSpaces(e) {
+	for _, s := range e.FirstSpaces() {
 		all = append(all, listedSpace(s, 0))
 	}
 	return all

@@ -157,7 +157,7 @@ func (b served) beginSearch(op []byte) (search *writeSearch, result []byte, err 
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := execution.CheckWrites(e); err != nil {
+	if err := e.CheckWrites(); err != nil {
 		return nil, nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 

@@ -1,9 +1,6 @@
-// Package sim is an implementation detail that simulates whole clusters deterministically. It runs the production
-// consensus core, event loop, execution engine and storage for 4 to 10 replicas and several clients, on networks, disks
-// and clocks that fail. Each run takes place in one goroutine and depends only on its seed, so every failure can be
-// reproduced.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
+// Package sim simulates whole clusters deterministically. It runs the production consensus core, event loop, execution
+// engine and storage for 4 to 10 replicas and several clients, on networks, disks and clocks that fail. Each run takes
+// place in one goroutine and depends only on its seed, so every failure can be reproduced.
 //
 // # What a seed does
 //

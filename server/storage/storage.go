@@ -1,4 +1,4 @@
-// Package storage is an implementation detail that manages the data directory of a replica, which contains:
+// Package storage manages the data directory of a replica, which contains:
 //
 //	replica.yaml  the replica and cluster that the directory belongs to (marker.go)
 //	nodes.yaml    the replicas' addresses as of the last start (nodes.go)
@@ -23,8 +23,6 @@
 // disappears.
 //
 // docs/disks.md describes the directory for operators, and docs/log-format.md describes the log.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package storage
 
 import (

@@ -1,4 +1,4 @@
-// Package transport is an implementation detail that connects a replica to its peers.
+// Package transport connects a replica to its peers.
 //
 // Of each pair of replicas, the one with the larger index dials the other and opens two streams on one connection.
 // Connect carries votes and other small messages. Bulk carries bodies, state and large proposals, so that they do not
@@ -23,6 +23,4 @@
 //   - route.go, outbox.go, written.go, socket*.go: the choice of stream, and the send queues.
 //   - encode.go, decode.go, messages.go, state.go, size.go, abridge.go: the wire format and its size limits.
 //   - verified.go, reason.go, limiter.go: the signature cache, the reasons for refusals, and log rate limits.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package transport

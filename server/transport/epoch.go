@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
@@ -68,7 +67,7 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 		h := newHello(&t.o, i)
 		h.Incarnation = e.verifier.Members[t.o.Index].Incarnation
 		h.Rebuilds = voters >= abridgeFrom
-		h.Provisional = start == nil && private.Of(&t.o.provisionalPart)
+		h.Provisional = start == nil && t.o.Provisional
 		if start != nil {
 			h.EpochStart = start.Append(nil)
 		}
@@ -162,7 +161,7 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 func (t *Transport) requireSameEpoch(e *epoch, from message.ReplicaID, theirs uint64) error {
 	own := epochNumber(e.start)
 	unproven := theirs > t.provenEpoch()
-	joining := e.start == nil && private.Of(&t.o.provisionalPart)
+	joining := e.start == nil && t.o.Provisional
 
 	switch {
 	case t.leaving.Load():

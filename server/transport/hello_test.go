@@ -1,14 +1,10 @@
 package transport
 
-import (
-	"testing"
-
-	"github.com/pbft-go/pbft/internal/base/private"
-)
+import "testing"
 
 func TestAHelloIsProvisionalOnlyUntilAnEpochIsProven(t *testing.T) {
 	o := Options{Config: testConfig(t, ""), Index: 0, Verifier: testVerifier(), Limits: testLimits}
-	private.Set(&o, true)
+	o.Provisional = true
 	own, err := New(o, nil)
 	if err != nil {
 		t.Fatal(err)

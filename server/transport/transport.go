@@ -19,7 +19,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/message"
@@ -45,8 +44,6 @@ type Handler interface {
 
 // Options configure a Transport.
 type Options struct {
-	provisionalPart
-
 	Config   *config.Config
 	Index    int
 	Verifier *message.Verifier   // verifies signatures in the epoch of Config
@@ -63,6 +60,10 @@ type Options struct {
 	// the transport starts a chain of its own from Config and Epoch.
 	Cluster *membership.Keeper
 
+	// Provisional says that the values in Config may belong to another epoch. The hellos then say so too, until the
+	// transport has the proof of an epoch.
+	Provisional bool
+
 	// Forged, if not nil, is called when a peer sends an invalid signed message, or one in another replica's name. Unlike
 	// other refusals, these cannot result from different versions or settings. Forged must not block.
 	Forged func(peer int)
@@ -77,10 +78,6 @@ type Options struct {
 	// to that configuration. The peer then gets no link, and does not count for ConfigMismatch. MayAdopt must not block.
 	MayAdopt func(peer int, digest crypto.Digest) bool
 }
-
-// provisionalPart records whether the values in Config may belong to another epoch. If so, the hellos are marked as
-// provisional until the transport has the proof of an epoch.
-type provisionalPart = private.Part[bool]
 
 // A Transport owns this replica's links to its peers, and the gRPC server on the peer port. The set of peers is fixed
 // when it is created. Its methods are safe for concurrent use, but Serve and Start must each be called only once.

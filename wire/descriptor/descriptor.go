@@ -1,8 +1,5 @@
-// Package descriptor is an implementation detail that provides the API's protobuf descriptors together with their
-// comments, which the generated Go code lacks. They are served through gRPC reflection, so that "grpcurl describe"
-// shows the comments.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
+// Package descriptor provides the API's protobuf descriptors together with their comments, which the generated Go code
+// lacks. They are served through gRPC reflection, so that "grpcurl describe" shows the comments.
 package descriptor
 
 import (

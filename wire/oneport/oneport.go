@@ -1,8 +1,5 @@
-// Package oneport is an implementation detail that serves gRPC and HTTP/1.1 on one listener, in plaintext or with TLS.
-// It classifies each connection by its first bytes. This lets gRPC use its own transport, which takes a third of the
-// CPU time of gRPC over net/http.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
+// Package oneport serves gRPC and HTTP/1.1 on one listener, in plaintext or with TLS. It classifies each connection by
+// its first bytes. This lets gRPC use its own transport, which takes a third of the CPU time of gRPC over net/http.
 package oneport
 
 import (

@@ -1,8 +1,6 @@
-// Package protobuf is an implementation detail that encodes and decodes protobuf messages without generated types.
-// Fields and the Append functions are for messages on the hot path. Any other message is described to a Coder by a
-// single function, which then serves for both encoding and decoding.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
+// Package protobuf encodes and decodes protobuf messages without generated types. Fields and the Append functions are
+// for messages on the hot path. Any other message is described to a Coder by a single function, which then serves for
+// both encoding and decoding.
 package protobuf
 
 import (

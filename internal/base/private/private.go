@@ -3,13 +3,13 @@
 // Whatever an importable package exports has to stay for ever. If only this module needs something of such a type, the
 // type therefore embeds a [Part], under an alias that gives the field an unexported name:
 //
-//	type privatePart = private.Part[privateEngine]
+//	type clientPart = private.Part[privateapi.Client]
 //
-//	type Engine struct {
-//		privatePart
+//	type Client struct {
+//		clientPart
 //	}
 //
-// The type's constructor calls private.Set, and any package of the module can then call private.Of(engine). A type has
+// The type's constructor calls private.Set, and any package of the module can then call private.Of(client). A type has
 // at most one part, so a part that serves several purposes is a struct or an interface.
 package private
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/setup"
@@ -64,7 +63,7 @@ func ReadExpiry(dir string) (_ Expiry, err error) {
 // expiryIn returns the expiry of an engine's state under the next configuration. timeUS is the time of its last batch.
 func expiryIn(e *execution.Engine, timeUS int64, next *config.Config) Expiry {
 	limits := rules.KeyLimits{Retention: next.IdempotencyRetention}.WithDefaults()
-	return judgeExpiry(time.Since(time.UnixMicro(timeUS)), limits.Retention, private.Of(e).Keys().Retentions())
+	return judgeExpiry(time.Since(time.UnixMicro(timeUS)), limits.Retention, e.Keys().Retentions())
 }
 
 // judgeExpiry returns the expiry of a state of the given age. held has the own retention of each name that holds keys,

@@ -209,8 +209,8 @@ func (x *record) takeTrail(r io.Reader) (err error) {
 func (x *record) take(e *execution.Engine) {
 	x.acts = allActs(e)
 	x.last = max(x.last, e.LastExecuted())
-	x.rollback = execution.LastRollback(e)
-	x.revision = etcd.RevisionOf(execution.Entries(e))
+	x.rollback = e.LastRollback()
+	x.revision = etcd.RevisionOf(e.Entries())
 }
 
 // readBackup tries each configuration, because the backup may have been signed with later keys.
@@ -319,7 +319,7 @@ func (v Evidence) ReviewStaged(dir string, cluster crypto.ClusterID, last uint64
 
 	settings := config.EncodeValues(i.Config.Agreed())
 	o := &Outcome{
-		Time: time.UnixMicro(execution.LastRollback(e).TimeUS), Config: i.Config, Grants: grantsInForce(e),
+		Time: time.UnixMicro(e.LastRollback().TimeUS), Config: i.Config, Grants: grantsInForce(e),
 		barred: barred, past: past{cluster: cluster, settings: settings, last: last, acts: allActs(e)},
 	}
 	v.Files = nil

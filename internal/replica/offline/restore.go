@@ -300,7 +300,7 @@ func (f *founder) writeState(
 	}
 
 	settings := config.EncodeValues(in.Header.Latest())
-	if err := execution.CheckEndings(e, settings, c.Agreed); err != nil {
+	if err := e.CheckEndings(settings, c.Agreed); err != nil {
 		return err
 	}
 	before := pastOf(e, in.Header.Cluster, settings)

@@ -17,7 +17,7 @@ func convert(e *execution.Engine, rulesVersion uint64) (warnings []string, err e
 		return nil, err
 	}
 
-	execution.RecordConversion(e)
+	e.RecordConversion()
 
 	if len(spaces) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the restore removes the spaces %q with their quotas, because a program "+

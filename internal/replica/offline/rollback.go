@@ -133,7 +133,7 @@ func (p past) admins() (keys []string) {
 // pastOf describes the state of an engine, which must not have recorded the recovery yet.
 func pastOf(e *execution.Engine, cluster crypto.ClusterID, settings []byte) past {
 	return past{
-		cluster: cluster, settings: settings, last: e.LastExecuted(), acts: allActs(e), rollback: execution.LastRollback(e),
+		cluster: cluster, settings: settings, last: e.LastExecuted(), acts: allActs(e), rollback: e.LastRollback(),
 	}
 }
 
@@ -160,13 +160,13 @@ func rollBack(e *execution.Engine, from past, next *config.Config, at time.Time,
 	}
 	o.Revoked = slices.DeleteFunc(grantsInForce(e), func(g request.Grant) bool { return !slices.Contains(keys, g.Key) })
 
-	execution.RollBack(e, at.UnixMicro(), keys...)
-	o.Floor = execution.LastRollback(e).Floor()
+	e.RollBack(at.UnixMicro(), keys...)
+	o.Floor = e.LastRollback().Floor()
 	o.Grants = grantsInForce(e)
-	o.HasSpaces = execution.HasSpaces(e)
+	o.HasSpaces = e.HasSpaces()
 
 	if next.StateMachine == etcdName {
-		execution.EditEntries(e, func(st statemachine.State, dateUS int64) {
+		e.EditEntries(func(st statemachine.State, dateUS int64) {
 			o.OldRevision, o.Revision = etcd.RollBack(st, o.Floor, rollback.FloorAt(dateUS))
 		})
 	}

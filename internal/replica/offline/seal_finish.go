@@ -397,7 +397,7 @@ func (f *finisher) describe(settings []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := execution.CheckEndings(f.engine, settings, config.EncodeValues(next.Agreed())); err != nil {
+	if err := f.engine.CheckEndings(settings, config.EncodeValues(next.Agreed())); err != nil {
 		return err
 	}
 	now.Epoch = next.Epoch

@@ -6,7 +6,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/seals"
-	"github.com/pbft-go/pbft/server/execution"
 )
 
 // This file records what a seal has left unchanged, so that the next epoch can tell which feeds may continue.
@@ -33,7 +32,7 @@ func (f *finisher) noteSeal(dir string, last uint64) error {
 
 	switch {
 	case next.RulesVersion >= rules.SealsSince:
-		execution.ListSeal(f.engine, next.Epoch, last)
+		f.engine.ListSeal(next.Epoch, last)
 		own = append(own, seal)
 	case f.mayHaveChanged():
 		// Under these rules, only the hosts that have sealed know of the change. A quorum must still agree on the

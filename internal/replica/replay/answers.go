@@ -16,7 +16,7 @@ func AppendFingerprints(list []uint64, e *execution.Engine, blocks []execution.B
 	for i := range blocks {
 		list = append(list, fingerprint(&blocks[i]))
 	}
-	if events := execution.EventsFingerprint(e); events != 0 {
+	if events := e.EventsFingerprint(); events != 0 {
 		list = append(list, events)
 	}
 	return list

@@ -36,7 +36,7 @@ type Memory struct {
 // since returns the seals that came after batch n, oldest first.
 func (m *Memory) since(e *execution.Engine, n uint64) []Seal {
 	all := slices.Clone(m.Own)
-	for era, last := range execution.ListedSeals(e) {
+	for era, last := range e.ListedSeals() {
 		if slices.ContainsFunc(m.Own, func(s Seal) bool { return s.Era == era && s.Last == last }) {
 			continue
 		}
@@ -63,7 +63,7 @@ func (m *Memory) latest(e *execution.Engine, n uint64) (Seal, bool) {
 
 // CursorAfter is like execution.CursorAfter, but allows for the seals.
 func (m *Memory) CursorAfter(e *execution.Engine, n uint64) feed.Cursor {
-	c := execution.CursorAfter(e, n)
+	c := e.CursorAfter(n)
 	if seal, ok := m.latest(e, n); ok && c.Stamped() {
 		c.Stamp.Era = seal.Era
 	}
@@ -74,20 +74,20 @@ func (m *Memory) CursorAfter(e *execution.Engine, n uint64) feed.Cursor {
 func (m *Memory) Locate(e *execution.Engine, c feed.Cursor) feed.Standing {
 	n := c.Seen()
 	if !c.Stamped() || n > e.LastExecuted() {
-		return execution.Locate(e, c)
+		return e.Locate(c)
 	}
 
 	// The seals that preceded the follower's reading have changed only the batch's era.
 	later := m.since(e, n)
 	if i := slices.IndexFunc(later, func(s Seal) bool { return s.Era == c.Stamp.Era }); i >= 0 {
 		later = later[i+1:]
-		c.Stamp.Era = execution.CursorAfter(e, n).Stamp.Era
+		c.Stamp.Era = e.CursorAfter(n).Stamp.Era
 	}
 
 	if slices.ContainsFunc(later, func(s Seal) bool { return s.Kept < n }) {
 		return feed.Foreign
 	}
-	return execution.Locate(e, c)
+	return e.Locate(c)
 }
 
 // Precedes reports whether batch n is known to precede the last seal.
@@ -100,7 +100,7 @@ func (m *Memory) Precedes(e *execution.Engine, n uint64) bool {
 	}
 
 	// Earlier rules list no seals, but every seal ends with a null batch of the epoch before its own.
-	c := execution.CursorAfter(e, n)
+	c := e.CursorAfter(n)
 	return c.Stamped() && feed.IsBefore(c.Stamp.Era, m.Epoch)
 }
 
@@ -116,7 +116,7 @@ func (m *Memory) PageUpTo(e *execution.Engine, kind feed.Kind, from feed.Positio
 		return feed.Page{From: from, Next: feed.Position{Batch: max(from.Batch, seal.Last) + 1}, Gap: true}, true
 	}
 
-	page, ok := execution.PageUpTo(e, kind, from, last)
+	page, ok := e.PageUpTo(kind, from, last)
 	if ok && sealed && !page.Gap {
 		page.Stamp.Era = seal.Era
 		for i := range page.Entries {

@@ -1,5 +1,5 @@
-// Package merkle is an implementation detail that holds the application's state in memory: its keys and values, a
-// Merkle tree over them, and copy-on-write snapshots.
+// Package merkle holds the application's state in memory: its keys and values, a Merkle tree over them, and
+// copy-on-write snapshots.
 //
 // The files are:
 //

@@ -1,6 +1,6 @@
-// Package file is an implementation detail that defines the file system interface on which durable storage is built,
-// and implements it for the operating system. It also provides atomic file replacement, lock files and the error that
-// reports damaged data. Package crashfs implements the same interface in memory, and simulates power failures.
+// Package file defines the file system interface on which durable storage is built, and implements it for the operating
+// system. It also provides atomic file replacement, lock files and the error that reports damaged data. Package crashfs
+// implements the same interface in memory, and simulates power failures.
 //
 //	file.go     the FS and File interfaces
 //	disk.go     Disk, the operating system's FS, and its directory operations
@@ -12,8 +12,6 @@
 //	atomic.go   atomic replacement of a file
 //	lock.go     lock files
 //	damage.go   DamageError
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package file
 
 import "errors"

@@ -1,6 +1,6 @@
-// Package state is an implementation detail that stores sorted keys and values on disk: the application's state, the
-// client table and the history, in the layout that package execution defines. It is a thin layer over Pebble. All
-// changes are made through a Save, which is atomic.
+// Package state stores sorted keys and values on disk: the application's state, the client table and the history, in
+// the layout that package execution defines. It is a thin layer over Pebble. All changes are made through a Save, which
+// is atomic.
 //
 // The first byte of a key identifies its table. Each table is stored in files of its own.
 //
@@ -11,8 +11,6 @@
 //	room.go        disk space, and the scheduling of compactions
 //	options.go     Pebble's options
 //	tables.go      the file systems that Pebble is given
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package state
 
 import (

@@ -1,9 +1,6 @@
-// Package wal is an implementation detail that keeps the write-ahead log of a replica, which holds its votes and
-// the bodies of the batches that it voted for. Append writes records, and the next Open returns them in the same order.
-// Section 5 of docs/internals/protocol.md explains why no vote may be lost, and docs/log-format.md describes the
-// format.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
+// Package wal keeps the write-ahead log of a replica, which holds its votes and the bodies of the batches that it voted
+// for. Append writes records, and the next Open returns them in the same order. Section 5 of docs/internals/protocol.md
+// explains why no vote may be lost, and docs/log-format.md describes the format.
 //
 // # Guarantees
 //

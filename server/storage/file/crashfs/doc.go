@@ -1,11 +1,9 @@
-// Package crashfs is an implementation detail that provides an in-memory file system, which simulates power failures.
-// It distinguishes durable changes from volatile ones, and Crash returns the disk as the next start might find it. The
-// simulation is deterministic: the caller decides which volatile changes survive.
+// Package crashfs provides an in-memory file system, which simulates power failures. It distinguishes durable changes
+// from volatile ones, and Crash returns the disk as the next start might find it. The simulation is deterministic: the
+// caller decides which volatile changes survive.
 //
 // A WriteSync that returned nil is durable. Power.Cut decides what is left of a write that failed or was
 // interrupted. Power.Kept decides which of the changes made to a directory since its last SyncDir survive.
-//
-// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package crashfs
 
 import (
