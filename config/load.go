@@ -12,8 +12,8 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // maxFile is the maximum size of the file, in bytes. A file with 64 replicas needs about one percent of it.
@@ -50,7 +50,7 @@ func LoadForClient(path string) (c *Config, ignored []string, err error) {
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the configuration: %w", redact.Error(err))
+		return nil, fmt.Errorf("cannot read the configuration: %w", escape.RedactError(err))
 	}
 	defer func() { _ = f.Close() }()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))

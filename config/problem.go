@@ -9,7 +9,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/pbft-go/pbft/internal/base/redact"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // A requirement is the reason why a value was rejected. The code that checks a value knows what is required of it,
@@ -79,7 +79,7 @@ func (p *parser) fail(line int, format string, args ...any) {
 		p.omitted++
 		return
 	}
-	p.errs = append(p.errs, errors.New(redact.Text(p.place(line)+fmt.Sprintf(format, args...))))
+	p.errs = append(p.errs, errors.New(escape.Redact(p.place(line)+fmt.Sprintf(format, args...))))
 }
 
 // reject reports that the value n of a key is invalid. An empty path stands for the whole file.
@@ -141,7 +141,7 @@ func describe(n *yaml.Node) string {
 	case isNull(n):
 		return n.Value + ", which YAML reads as null unless it is quoted"
 	}
-	text := redact.Text(n.Value) // A secret may be unrecognisable once it has been cut short.
+	text := escape.Redact(n.Value) // A secret may be unrecognisable once it has been cut short.
 	if len(text) > maxShown {
 		text = strings.ToValidUTF8(text[:maxShown], "") + "..."
 	}

@@ -24,7 +24,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testpki"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -71,7 +70,7 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 func gatherProxy(t *testing.T) families {
 	client, metrics := replicatest.Start(t, 1, "").Client("proxy"), families{}
 	present := func() *pbftclient.Client { return client }
-	monitor := service.NewMonitor(present, func() error { return nil }, slog.New(slog.DiscardHandler))
+	monitor := door.NewMonitor(present, func() error { return nil }, slog.New(slog.DiscardHandler))
 	check(t, monitor.CheckKey(t.Context(), "proxy"))
 
 	files := testpki.NewFiles(t)

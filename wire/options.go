@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/pbft-go/pbft/internal/base/dialing"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/base/testhook"
 )
 
@@ -151,7 +151,7 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 			Timeout:             pingTimeout,
 			PermitWithoutStream: true,
 		}),
-		dialing.Backoff(),
+		tcp.Backoff(),
 	}
 
 	if !l.proxy {

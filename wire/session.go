@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // These limits apply to each session message. Two bytes on the wire may become a hundred in memory, so limiting the
@@ -50,7 +50,7 @@ type Open struct {
 // Ticket is a ticket that the given replica has issued to the client (extensions.md 4.10).
 type Ticket struct {
 	Replica int
-	Ticket  voucher.Ticket
+	Ticket  message.Ticket
 }
 
 // Group is a list of requests that a session submits together.
@@ -87,7 +87,7 @@ type Voucher struct {
 	N, Read uint64 // N is the batch of a Block. If it is 0, Read is the id of a read or the nonce of a roll call.
 	Epoch   uint64
 	Digest  crypto.Digest
-	MAC     voucher.MAC
+	MAC     message.MAC
 	View    uint64 // View is the replica's view, if the voucher answers a roll call.
 }
 
@@ -139,8 +139,8 @@ type ServerInfo struct {
 	Reads bool
 
 	// Ticket is the ticket issued for this stream. It is zero if the replica does not give vouchers.
-	Ticket     voucher.Ticket
-	VoucherKey voucher.Key
+	Ticket     message.Ticket
+	VoucherKey message.Key
 	// ManyClients is set when so many clients are connected that it is cheaper for each to use a single stream.
 	ManyClients bool
 	// ReadsAt is set if the replica understands pinned reads, and sets ReadAnswer.N.

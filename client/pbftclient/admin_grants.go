@@ -13,7 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/redact"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -52,7 +52,7 @@ func NewGrant(name, key string, rights Rights) (Grant, error) {
 // NewKey creates a private key for the client with the given name, and saves it in a new file for [ReadKey]. It returns
 // the public key, which an administrator needs for [NewGrant]. It never overwrites a file.
 func NewKey(file, name string) (public string, err error) {
-	if err := redact.CheckPath(file); err != nil {
+	if err := escape.CheckPath(file); err != nil {
 		return "", markedError{error: err, mark: ErrInvalid}
 	}
 	if err := request.CheckClient(name); err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/redact"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -32,7 +32,7 @@ var ErrInvalid = errors.New("pbftclient: invalid argument")
 
 // invalidf returns an error that matches ErrInvalid.
 func invalidf(format string, args ...any) error {
-	return markedError{error: redact.Error(fmt.Errorf(format, args...)), mark: ErrInvalid}
+	return markedError{error: escape.RedactError(fmt.Errorf(format, args...)), mark: ErrInvalid}
 }
 
 // A RejectedError means that the cluster's rules do not allow an administrator's request, which therefore has no

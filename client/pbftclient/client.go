@@ -15,8 +15,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/base/redact"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -212,7 +212,7 @@ func New(o Options) (*Client, error) {
 	// This must be noted first, because check replaces an empty id with a random one.
 	drawn := o.ClientID == ""
 	if err := o.check(); err != nil {
-		return nil, redact.Error(err)
+		return nil, escape.RedactError(err)
 	}
 	known, err := o.cluster()
 	if err != nil {
@@ -273,7 +273,7 @@ func (o *Options) check() error {
 		if addr == "" { // the replica was removed
 			continue
 		}
-		if redact.Text(addr) != addr { // Every later error about the replica would quote its address.
+		if escape.Redact(addr) != addr { // Every later error about the replica would quote its address.
 			return fmt.Errorf("pbftclient: the address of replica %d must be HOST:PORT, without a password or a key", i)
 		}
 		if first, twice := index[addr]; twice {

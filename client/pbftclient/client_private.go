@@ -10,7 +10,6 @@ import (
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -118,7 +117,7 @@ func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op
 	defer p.s.free(place)
 
 	if signed == 0 {
-		signed = identity.Signed(p.s.c.clusterID(), 0, op)
+		signed = request.SignedSession(p.s.c.clusterID(), 0, op)
 	}
 	r, err := p.s.submitInTemporary(ctx, number, op, signed, request.KindRead)
 	return privateapi.Result{N: r.N, View: r.View, Value: r.Value, Gone: r.Gone, Digest: r.Digest, Size: r.Size}, err

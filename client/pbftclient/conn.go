@@ -13,12 +13,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dialing"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -91,7 +91,7 @@ type conn struct {
 	slowUntil int64 // until this time, the replica is the last choice for reads
 	oversized bool  // set once the replica has sent a page above the usual limit; see feedSource.pageLimit
 
-	voucherKey voucher.Key   // the key of the last ticket that was given to the primary, or zero
+	voucherKey message.Key   // the key of the last ticket that was given to the primary, or zero
 	suspended  bool          // set while the client relies on the replica's vouchers instead of a stream
 	dismissed  bool          // set while the current stream is ending because it was suspended
 	resume     chan struct{} // closed when the client needs a stream again
@@ -180,7 +180,7 @@ func (k *conn) run() {
 			backoff.Reset()
 		}
 		pause := backoff.Next()
-		dialing.Pause(k.ctx, k.grpc, pause/2+rand.N(pause/2+1))
+		tcp.DialPause(k.ctx, k.grpc, pause/2+rand.N(pause/2+1))
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cluster/membership"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -19,7 +19,7 @@ func callingRoll(t *testing.T) *Client {
 		k.info = &wire.ServerInfo{
 			Index: i, Replicas: 4, ClientWindow: 1024, MaxGroup: 256, MaxGroupBytes: 256 << 10, MaxOperationBytes: 1 << 20,
 			Normal: true, ManyClients: true, RollCalls: true,
-			Ticket: voucher.Ticket{byte(i + 1)}, VoucherKey: voucher.Key{byte(i + 1)},
+			Ticket: message.Ticket{byte(i + 1)}, VoucherKey: message.Key{byte(i + 1)},
 		}
 	}
 	c.subscribe(c.now())

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cluster/membership"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -178,7 +178,7 @@ func (c *Client) lateAfter() time.Duration { return c.o.Retry/2 + 4*c.roundTrip(
 // vouches reports whether the replica can vouch for results: it has issued a ticket, takes part in ordering,
 // and is in the client's epoch.
 func (k *conn) vouches() bool {
-	return k.up && k.normal && k.info.Ticket != voucher.Ticket{} && k.info.Epoch == k.c.epoch
+	return k.up && k.normal && k.info.Ticket != message.Ticket{} && k.info.Epoch == k.c.epoch
 }
 
 // couldVouchToo reports whether the replica can vouch, and is not the one that forwards the vouchers.

@@ -10,7 +10,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/dump"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -60,7 +59,7 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 		return reasonOf(err)
 	}
 
-	reader := dump.Reader{
+	reader := clusterview.DumpReader{
 		Voters: view.Voters(),
 		Fetch: func(ctx context.Context, replica int, from uint64) (*pbftv1.DumpResponse, error) {
 			dump := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
@@ -83,11 +82,13 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 			}
 			return nil
 		},
-		Gap: func(gap dump.Gap) error { return emit(Executed{}, &GapError{First: gap.First, Last: gap.Last}) },
+		Gap: func(gap clusterview.DumpGap) error {
+			return emit(Executed{}, &GapError{First: gap.First, Last: gap.Last})
+		},
 	}
 
 	report, err := reader.Read(ctx, from)
-	if report.Complete || (err != nil && !errors.Is(err, dump.ErrCutShort)) {
+	if report.Complete || (err != nil && !errors.Is(err, clusterview.ErrDumpCutShort)) {
 		return err
 	}
 

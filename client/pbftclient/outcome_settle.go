@@ -14,7 +14,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -66,10 +65,10 @@ func (s *Session) checkSame(ctx context.Context, id RequestID, op []byte, use *n
 		return ErrNumberReused
 	}
 
-	switch match := identity.Compare(s.c.clusterID(), s.c.o.FormerIDs, use.Session, id.Session, op); {
-	case match == identity.Same:
+	switch match := request.CompareSessions(s.c.clusterID(), s.c.o.FormerIDs, use.Session, id.Session, op); {
+	case match == request.SameRequest:
 		return nil
-	case match == identity.Other:
+	case match == request.OtherRequest:
 		return ErrNumberReused
 	case use.receipt != nil && bytes.Equal(use.receipt.GetOp(), op):
 		return nil
@@ -107,7 +106,7 @@ func (s *Session) findClosedUse(ctx context.Context, id RequestID) (numberUse, e
 	case err == nil:
 		var executed bool
 		session, executed = signedanswer.ParseOutcome(answer.GetResult())
-		if !executed || !identity.Belongs(session, id.Session) {
+		if !executed || !request.SessionBelongs(session, id.Session) {
 			return numberUse{Outcome: lostOutcome()}, nil
 		}
 	case mayPass(err) && ctx.Err() == nil && s.c.ctx.Err() == nil:

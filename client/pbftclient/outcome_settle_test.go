@@ -12,14 +12,14 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestAUsedNumberSettlesOnlyTheRequestThatUsedIt(t *testing.T) {
 	pay := []byte("pay")
 	under := func(session uint64) Outcome { return Outcome{Executed: true, Session: session} }
-	ours := identity.Signed(crypto.ClusterID{}, 5, pay)
+	ours := request.SignedSession(crypto.ClusterID{}, 5, pay)
 
 	for _, c := range []struct {
 		name string
@@ -30,7 +30,7 @@ func TestAUsedNumberSettlesOnlyTheRequestThatUsedIt(t *testing.T) {
 		{name: "no execution", use: numberUse{Outcome: Outcome{Session: ours}}, want: ErrNumberReused},
 		{
 			name: "the same operation under another session", want: ErrNumberReused,
-			use: numberUse{Outcome: under(identity.Signed(crypto.ClusterID{}, 6, pay)), receipt: &pbftv1.Receipt{Op: pay}},
+			use: numberUse{Outcome: under(request.SignedSession(crypto.ClusterID{}, 6, pay)), receipt: &pbftv1.Receipt{Op: pay}},
 		},
 		{name: "our stream and operation", use: numberUse{Outcome: under(5), receipt: &pbftv1.Receipt{Op: pay}}},
 		{

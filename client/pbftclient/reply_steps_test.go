@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -105,7 +105,7 @@ func TestNoOrderOfStepsLetsALiarChooseAResult(t *testing.T) {
 		c, _ := settled(t, 4)
 		w := writeScenario{Rand: random, c: c, first: uint32(len(c.sessions))}
 		for _, k := range c.conns {
-			k.voucherKey = voucher.Key{1}
+			k.voucherKey = message.Key{1}
 		}
 
 		var calls []*Call
@@ -161,7 +161,7 @@ func readingClient(t *testing.T) (*Client, *Session) {
 	c.reads = map[uint64]*reading{}
 	for _, k := range c.conns {
 		k.normal = true
-		k.voucherKey = voucher.Key{1}
+		k.voucherKey = message.Key{1}
 		k.info = &wire.ServerInfo{Reads: true, ReadsAt: true, PastReads: true}
 	}
 	return c, s

@@ -3,7 +3,7 @@ package pbftclient
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/internal/client/grievance"
+	"github.com/pbft-go/pbft/internal/client/replies"
 )
 
 // A client that the primary has kept waiting sends copies of its requests to one backup, which times them, and involves
@@ -14,7 +14,7 @@ const maxCopies = 1024
 
 // witnessing is what the client holds against the current primary. It is guarded by the client's mutex.
 type witnessing struct {
-	grievance.Grievance
+	replies.Grievance
 	witness *conn         // witness is the backup that gets the copies, or nil.
 	copies  []outstanding // copies holds the requests that have yet to be sent to it.
 	ignored bool          // ignored is set once a request was answered only when it had been sent to all replicas.
@@ -36,7 +36,7 @@ func (b *backlog) add(r *slot) {
 // checkPace times the oldest request, and brings or dismisses a witness.
 func (c *Client) checkPace(t *timeouts) {
 	w := &c.pace.witnessing
-	check := grievance.Check{
+	check := replies.GrievanceCheck{
 		Now:       time.Duration(t.now),
 		Interval:  c.interval(),
 		Patience:  max(c.patience(), time.Second), // The replicas' limits do not shrink below their defaults either.

@@ -13,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/client/replies"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -59,7 +58,7 @@ func newSession(c *Client, id string, handle uint32) *Session {
 	s := &Session{
 		c:       c,
 		id:      id,
-		session: identity.Short(random()),
+		session: request.ShortSession(random()),
 		handle:  handle,
 		kind:    request.KindOperation,
 		next:    uint64(time.Now().UnixMicro()),

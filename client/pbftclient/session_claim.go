@@ -15,7 +15,6 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -64,7 +63,7 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 	for {
 		// Looking before opening a session avoids disturbing another program that is just claiming the id. Only the
 		// second look, with the session open, makes the claim safe.
-		session := identity.Short(random())
+		session := request.ShortSession(random())
 		free, err := c.isFree(ctx, id, session, nil)
 		if err != nil || !free {
 			return nil, err

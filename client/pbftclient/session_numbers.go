@@ -16,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/client/privateapi"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -33,7 +32,7 @@ const (
 	maxDoubts = 2
 
 	// unreserved is the purpose of a query that reserves no number.
-	unreserved identity.Purpose = ""
+	unreserved request.Purpose = ""
 )
 
 // begin waits until the session's first number has been chosen, or ctx ends. Choosing it involves the replicas,
@@ -86,13 +85,13 @@ func (s *Session) NextNumber(ctx context.Context) (uint64, error) { return s.c.n
 
 // freeNumber is like reserveNumber, for a request that is sent at once.
 func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint64, error) {
-	return c.reserveNumber(ctx, id, identity.ToSend, spread)
+	return c.reserveNumber(ctx, id, request.ToSend, spread)
 }
 
 // reserveNumber returns an unused number for a client id. If the replicas reserve none, it picks one at random from a
 // range of at most spread numbers.
 func (c *Client) reserveNumber(
-	ctx context.Context, id string, purpose identity.Purpose, spread uint64,
+	ctx context.Context, id string, purpose request.Purpose, spread uint64,
 ) (uint64, error) {
 	found, err := c.survey(ctx, id, purpose)
 	if err != nil {
@@ -102,7 +101,7 @@ func (c *Client) reserveNumber(
 }
 
 // pickNumber is the part of reserveNumber that follows the replicas' answers.
-func (c *Client) pickNumber(found idSurvey, id string, purpose identity.Purpose, spread uint64) (uint64, error) {
+func (c *Client) pickNumber(found idSurvey, id string, purpose request.Purpose, spread uint64) (uint64, error) {
 	// A reserved number below next has been overtaken, and may be used or closed already.
 	if found.reserved > 0 && found.reserved >= found.next {
 		return found.reserved, nil
@@ -110,7 +109,7 @@ func (c *Client) pickNumber(found idSurvey, id string, purpose identity.Purpose,
 
 	number := found.next
 	if number == 0 {
-		number = identity.FirstNumber(purpose, c.o.Signer != nil)
+		number = request.FirstNumber(purpose, c.o.Signer != nil)
 	}
 
 	// A larger step could move the window past numbers that other programs have in flight.
@@ -145,7 +144,7 @@ type idSurvey struct {
 // It waits for a quorum, and takes the highest number that f+1 replicas have reached, so faulty
 // replicas cannot raise it. If one answer is so much higher that this number may already have expired, then
 // either that replica is faulty or the others are lagging. survey asks again a few times to let them catch up.
-func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose) (idSurvey, error) {
+func (c *Client) survey(ctx context.Context, id string, purpose request.Purpose) (idSurvey, error) {
 	// If other programs close the id's numbers, all of its writes come here at once. A renewal must not wait for them.
 	if !privateapi.IsRenewal(ctx) {
 		select {
@@ -158,7 +157,7 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 
 	asking := ctx
 	if purpose != unreserved {
-		asking = metadata.AppendToOutgoingContext(ctx, identity.ReserveHeader, string(purpose))
+		asking = metadata.AppendToOutgoingContext(ctx, request.ReserveHeader, string(purpose))
 	}
 
 	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
@@ -302,9 +301,9 @@ func askAboutID(ctx context.Context, g grpc.ClientConnInterface, id string) (idR
 
 	return idReport{
 		GetClientInfoResponse: info,
-		reserved:              numberIn(trailer, identity.ReservedTrailer, 0),
-		spareIDs:              numberIn(trailer, identity.SpareIDsTrailer, math.MaxUint64),
-		readOnly:              len(trailer.Get(identity.ReadOnlyTrailer)) > 0,
+		reserved:              numberIn(trailer, request.ReservedTrailer, 0),
+		spareIDs:              numberIn(trailer, request.SpareIDsTrailer, math.MaxUint64),
+		readOnly:              len(trailer.Get(request.ReadOnlyTrailer)) > 0,
 	}, err
 }
 

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -28,7 +27,7 @@ type RequestID struct {
 // Prepare returns the id for a new request, and orders nothing. A program that must survive a crash stores the id
 // together with the operation, and then calls [Session.Send]. Other programs may be using the same client id.
 func (s *Session) Prepare(ctx context.Context) (RequestID, error) {
-	number, err := s.c.reserveNumber(ctx, s.id, identity.ToStore, math.MaxUint32)
+	number, err := s.c.reserveNumber(ctx, s.id, request.ToStore, math.MaxUint32)
 	if err != nil {
 		return RequestID{}, err
 	}
@@ -39,7 +38,7 @@ func (s *Session) Prepare(ctx context.Context) (RequestID, error) {
 
 // newID returns the id of a new request with the given number.
 func (s *Session) newID(number uint64) RequestID {
-	return RequestID{Client: s.id, Number: number, Session: identity.NewSession(), Since: s.c.executed.Load()}
+	return RequestID{Client: s.id, Number: number, Session: request.NewSession(), Since: s.c.executed.Load()}
 }
 
 // Send orders op under an id from [Session.Prepare] or [UnknownError.ID], and waits for its result. Any program may

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/internal/client/replies"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -63,14 +62,14 @@ func (s *Session) submitAs(ctx context.Context, id RequestID, signed uint64, op 
 
 	cluster := s.c.clusterID()
 	if signed == 0 {
-		signed = identity.Signed(cluster, id.Session, op)
+		signed = request.SignedSession(cluster, id.Session, op)
 	}
 	r, err := s.submitInTemporary(ctx, id.Number, op, signed, request.KindOperation)
 	if !lostNumber(err) {
 		return r, withID(err, id)
 	}
 
-	if signed == identity.Signed(cluster, 0, op) { // This is how a proxy passes on a request without a session.
+	if signed == request.SignedSession(cluster, 0, op) { // This is how a proxy passes on a request without a session.
 		id.Session = 0
 	}
 	return s.settleRequest(ctx, id, op, err)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -126,11 +125,11 @@ func (s *Session) isUnused() bool {
 // so it takes a free one. A short program thus leaves alone the numbers of others that share its client id, as with
 // SubmitShared.
 func (s *Session) attemptKeyedFirst(ctx context.Context, key idempotency.Digest, op []byte) attempt {
-	found, err := s.c.survey(ctx, s.id, identity.ToSend)
+	found, err := s.c.survey(ctx, s.id, request.ToSend)
 	if err != nil {
 		return attempt{err: err}
 	}
-	free, err := s.c.pickNumber(found, s.id, identity.ToSend, minSpread)
+	free, err := s.c.pickNumber(found, s.id, request.ToSend, minSpread)
 	if err != nil {
 		return attempt{err: err}
 	}
@@ -156,7 +155,7 @@ func (s *Session) attemptKeyedInTemporary(
 	}
 
 	id := s.newID(number)
-	signed := identity.Signed(s.c.clusterID(), id.Session, op)
+	signed := request.SignedSession(s.c.clusterID(), id.Session, op)
 	result, err := s.submitKeyedInTemporary(ctx, signed, &request.Request{Number: number, Op: op, Key: header.Bytes()})
 	return attempt{id: id, result: result, err: withID(err, id)}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -72,7 +71,7 @@ func (s *Session) attemptInTemporary(ctx context.Context, number uint64, op []by
 	}
 
 	id := s.newID(number)
-	signed := identity.Signed(s.c.clusterID(), id.Session, op)
+	signed := request.SignedSession(s.c.clusterID(), id.Session, op)
 	result, err := s.submitInTemporary(ctx, number, op, signed, kind)
 	return attempt{id: id, result: result, err: withID(err, id)}
 }

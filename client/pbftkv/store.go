@@ -19,7 +19,6 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/internal/client/listing"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -201,7 +200,7 @@ func (s *Store) readList(ctx context.Context, prefix string, values bool) ([]Ent
 		return nil, err
 	}
 
-	list := listing.List[Entry]{Prefix: prefix, Values: values, Mirrored: app == "kv" || app == rules.ProgramApp}
+	list := mirror.List[Entry]{Prefix: prefix, Values: values, Mirrored: app == "kv" || app == rules.ProgramApp}
 	list.Page = func(ctx context.Context, after string, _ int) ([]Entry, bool, error) {
 		return s.Page(ctx, prefix, PageOptions{After: after, Values: values})
 	}
@@ -210,7 +209,7 @@ func (s *Store) readList(ctx context.Context, prefix string, values bool) ([]Ent
 	}
 
 	all, err := list.Read(ctx)
-	if errors.Is(err, listing.ErrNoMoment) {
+	if errors.Is(err, mirror.ErrNoMoment) {
 		return nil, fmt.Errorf("pbftkv: %w; Store.Page reads one page at a time", err)
 	}
 	return all, err

@@ -17,7 +17,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-	"github.com/pbft-go/pbft/internal/testing/rawgrpc"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -78,14 +77,14 @@ func post(path, body string) string {
 	return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", path, len(body), body)
 }
 
-func isClosed(c *rawgrpc.Conn) bool { return !c.IsOpen() }
+func isClosed(c *testport.RawGRPC) bool { return !c.IsOpen() }
 
 func unfinishedMessages(method string) flood {
 	return func(l *lab, p port, bytes int) bool {
 		const calls, size = 32, 250 * kib
-		conns := make([]*rawgrpc.Conn, bytes/calls/size)
+		conns := make([]*testport.RawGRPC, bytes/calls/size)
 		for i := range conns {
-			conns[i] = rawgrpc.New(l.dial(p))
+			conns[i] = testport.NewRawGRPC(l.dial(p))
 			for range calls {
 				conns[i].Begin(method, size)
 			}
@@ -120,11 +119,11 @@ func unreadResponses(l *lab, p port, bytes int) bool {
 	testport.Until(l, "a large value is stored", func() bool { return statusOf(l.send(proxy, put)) == http.StatusOK })
 	get := op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Range, Span: op.Span{Key: []byte("k")}}}
 	read := must(proto.Marshal(&pbftv1.ReadRequest{Op: get.Encode()}))
-	var conns []*rawgrpc.Conn
+	var conns []*testport.RawGRPC
 	for i := range bytes / size {
 		testport.Until(l, "the replica holds another response", func() bool {
 			if i%calls == 0 || isClosed(conns[len(conns)-1]) {
-				conns = append(conns, rawgrpc.New(l.dial(p)))
+				conns = append(conns, testport.NewRawGRPC(l.dial(p)))
 			}
 			return conns[len(conns)-1].Call(pbftv1.ReadService_Read_FullMethodName, read)
 		})

@@ -1,6 +1,6 @@
 package consensus
 
-import "github.com/pbft-go/pbft/internal/replica/timerload"
+import "github.com/pbft-go/pbft/internal/replica/cputime"
 
 // This file makes sure that the application's timers fire (extensions.md section 4.12). Any batch whose time has
 // reached a timer can fire it, so the core has to ensure that such a batch is proposed. The limits on timers are in
@@ -12,7 +12,7 @@ type wake struct {
 	overdue bool   // overdue reports whether every correct primary must have noticed that a timer is due.
 	since   uint64 // since is the serviceTime at which the timer became overdue, or at which timers last fired.
 
-	account        timerload.Account
+	account        cputime.TimerAccount
 	mayWait        bool   // mayWait reports whether the wake-up is known to be subject to the limits on timers.
 	excusedUntil   uint64 // excusedUntil is the tick until which the primary may be resting the timers.
 	turn, turnView uint64 // These identify the last batch that this replica has proposed as a turn of the timers.

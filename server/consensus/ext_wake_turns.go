@@ -2,7 +2,7 @@ package consensus
 
 import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/timerload"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
 // This file holds the application's timers to the limits that requests have (timers.md). Cheap timers fire in whichever
@@ -23,7 +23,7 @@ func (r *Replica) chargeTimers(executed *Executed) {
 		// Timers that cannot be kept out of the clients' batches have to pay for those too.
 		used.Mixed = used.Mixed && r.canLimitTimers()
 
-		terms := timerload.Terms{Turn: r.flightUS(sharedTicks), MaxRest: int64(r.maxTimerRest()) * TickUS}
+		terms := cputime.TimerTerms{Turn: r.flightUS(sharedTicks), MaxRest: int64(r.maxTimerRest()) * TickUS}
 		w.account.Charge(r.nowUS(), used, terms)
 		served = w.account.Serve(used, terms)
 	}
@@ -32,7 +32,7 @@ func (r *Replica) chargeTimers(executed *Executed) {
 }
 
 // trackBacklog notes since when the timers have been behind. They are not to blame for a suspension.
-func (r *Replica) trackBacklog(used timerload.Usage) {
+func (r *Replica) trackBacklog(used cputime.TimerUsage) {
 	w := &r.wake
 	restUS := w.account.RestsUntil() - r.nowUS()
 	delayed := w.atUS != 0 && restUS > max(w.atUS-r.wallUS, 0)+lateUS

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/timerload"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -19,7 +19,7 @@ type runaway struct {
 func newRunaway(t *testing.T, version uint64, took int64) *runaway {
 	c := &runaway{cluster: newCluster(t, 4, func(c *Config) { c.RulesVersion = version })}
 	for _, n := range c.nodes {
-		n.appTimers = Executed{WakeUS: 1, Fired: true, Timers: timerload.Usage{Fired: 1, MayWait: true}}
+		n.appTimers = Executed{WakeUS: 1, Fired: true, Timers: cputime.TimerUsage{Fired: 1, MayWait: true}}
 		n.setWake(1, false)
 	}
 	c.nodes[0].appTimers.Timers.Took = took
@@ -153,7 +153,7 @@ func TestAPrimaryMayLimitOnlyTimersThatAreExpensive(t *testing.T) {
 			c.Interval = 32
 			c.Window = 64
 		})
-		used := timerload.Usage{Fired: 1, Took: took, Cut: true, MayWait: true}
+		used := cputime.TimerUsage{Fired: 1, Took: took, Cut: true, MayWait: true}
 		l.appTimers = Executed{WakeUS: 1, Fired: true, Timers: used}
 
 		var lines []string

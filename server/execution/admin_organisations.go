@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -25,7 +25,7 @@ func (e *Engine) OrganisationOf(name string) (owner string) {
 // setOwner gives a client's name to an organisation. It does nothing if owner is empty.
 func (e *Engine) setOwner(name, owner string) {
 	if owner != "" {
-		e.store.ForceMark(register.OwnerKey(name), []byte(owner))
+		e.store.ForceMark(clienttable.OwnerKey(name), []byte(owner))
 	}
 }
 
@@ -55,7 +55,7 @@ func (e *Engine) checkNote(op *request.ConfigOp) error {
 
 // checkHolder is like clienttable.Table.CheckHolder. It also refuses a new name under which a client would pass for
 // another organisation in receipts and in the log.
-func (e *Engine) checkHolder(holder, g *request.Grant, reviewed *register.Register) error {
+func (e *Engine) checkHolder(holder, g *request.Grant, reviewed *clienttable.Register) error {
 	if e.cfg.RulesVersion >= rules.GuardedGrantsSince && g.Rights != 0 && e.clients.GrantOf(g.Name).IDs == 0 {
 		if other := e.owners().Resembling(g.Name); other != "" && other != e.OrganisationOf(holder.Name) {
 			return rules.NameOfOthers.Err(g.Name, other)

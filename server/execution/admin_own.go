@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -87,7 +87,7 @@ func (e *Engine) isMembersKey(key publicKey) bool {
 
 // checkAgent returns the reason for refusing an agent's grant or revocation. reviewed is the register, or a copy of it,
 // with its proposals up to date.
-func (e *Engine) checkAgent(op *request.ConfigOp, a agent, reviewed *register.Register, timeUS int64) error {
+func (e *Engine) checkAgent(op *request.ConfigOp, a agent, reviewed *clienttable.Register, timeUS int64) error {
 	g := &op.Grant
 	if a.desk != nil {
 		if err := e.checkDesk(a, g); err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -151,7 +151,7 @@ func (e *Engine) propose(op *request.ConfigOp, author publicKey, exec *consensus
 		}
 	}
 
-	proposal := register.NewProposal(request.Proposal{
+	proposal := clienttable.NewProposal(request.Proposal{
 		Serial: reg.Serial + 1, Author: author, Op: encoded, State: request.ProposalOpen, CreatedUS: e.dateUS(exec.TimeUS),
 	})
 
@@ -213,7 +213,7 @@ func (e *Engine) vote(op *request.ConfigOp, admin publicKey, exec *consensus.Exe
 // If the proposal cannot be carried out at this moment, it stays open and the approval is not recorded. An
 // administrator therefore cannot destroy a proposal by approving it at a bad time.
 func (e *Engine) approve(
-	proposal *register.Proposal, admin publicKey, exec *consensus.Exec, out *Output,
+	proposal *clienttable.Proposal, admin publicKey, exec *consensus.Exec, out *Output,
 ) (string, error) {
 	reg := e.clients.Register()
 
@@ -260,8 +260,8 @@ func (e *Engine) approve(
 }
 
 // basis returns the basis at the given agreed time. Proposals are dated by the clocks, which is what people expect.
-func (e *Engine) basis(timeUS int64) *register.Basis {
-	return &register.Basis{NowUS: e.dateUS(timeUS), Settings: e.SettingsDigest(), Admins: e.latestParams().Admins}
+func (e *Engine) basis(timeUS int64) *clienttable.Basis {
+	return &clienttable.Basis{NowUS: e.dateUS(timeUS), Settings: e.SettingsDigest(), Admins: e.latestParams().Admins}
 }
 
 // Proposals returns the proposals as of the last batch, sorted by serial number. Those that have taken effect are

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -75,13 +75,13 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 
 // rehearseAsAdmin mirrors the logic of propose, vote and approve, using reg in place of the register.
 func (e *Engine) rehearseAsAdmin(
-	op *request.ConfigOp, admin publicKey, reg *register.Register, exec *consensus.Exec,
+	op *request.ConfigOp, admin publicKey, reg *clienttable.Register, exec *consensus.Exec,
 ) Rehearsal {
 	if a, ok := e.adminAsAgent(op, admin, exec.TimeUS); ok {
 		return Rehearsal{Rejection: e.checkAgent(op, a, reg, exec.TimeUS)}
 	}
 
-	var proposal *register.Proposal
+	var proposal *clienttable.Proposal
 	var err error
 	if op.Vote != nil {
 		proposal, err = reg.CheckVote(op.Vote, admin)
@@ -116,8 +116,8 @@ func (e *Engine) rehearseAsAdmin(
 
 // rehearseProposal returns the proposal that propose would create or reuse.
 func (e *Engine) rehearseProposal(
-	op *request.ConfigOp, author publicKey, reg *register.Register, exec *consensus.Exec,
-) (*register.Proposal, error) {
+	op *request.ConfigOp, author publicKey, reg *clienttable.Register, exec *consensus.Exec,
+) (*clienttable.Proposal, error) {
 	encoded, err := e.rehearse(op, exec)
 	if err := cmp.Or(e.checkVotedGrant(op, author), err); err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (e *Engine) rehearseProposal(
 		}
 	}
 
-	p := register.NewProposal(request.Proposal{Author: author, Op: encoded, State: request.ProposalOpen})
+	p := clienttable.NewProposal(request.Proposal{Author: author, Op: encoded, State: request.ProposalOpen})
 	if e.adminRules().Separate() {
 		return p, reg.MakeRoom(p)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -39,7 +39,7 @@ type changeLog struct {
 	written int // the size of the keys and values that it has written, if its changes are stored
 	past    recentPast
 	readers readerDates
-	owners  register.PastOwners
+	owners  clienttable.PastOwners
 }
 
 // A version is the content of a key at some point.

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 )
 
 // This file builds the acts of the audit trail. They are replicated state, so their names and formats are frozen.
@@ -21,7 +21,7 @@ func actBy(kind string, signer publicKey) request.Act {
 }
 
 // actOn returns an act that concerns proposal p.
-func actOn(p *register.Proposal, kind string, signer publicKey, approvals []publicKey) request.Act {
+func actOn(p *clienttable.Proposal, kind string, signer publicKey, approvals []publicKey) request.Act {
 	a := actBy(kind, signer)
 	a.Proposal = p.ID.String()
 	a.Client = p.Decoded.Grant.Name
@@ -61,7 +61,7 @@ func (e *Engine) effectOf(op *request.ConfigOp) []request.Difference {
 }
 
 // recalledAct describes a proposal that took effect before the trail began. earlier holds those that preceded it.
-func (e *Engine) recalledAct(proposal *register.Proposal, earlier []*register.Proposal) request.Act {
+func (e *Engine) recalledAct(proposal *clienttable.Proposal, earlier []*clienttable.Proposal) request.Act {
 	act := actOn(proposal, kindOf(&proposal.Decoded), proposal.Author, proposal.Approvals)
 	act.TimeUS = proposal.EnactedUS
 

@@ -9,7 +9,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
-	"github.com/pbft-go/pbft/internal/replica/register"
 )
 
 // copyClients decodes all clients of e from their pieces.
@@ -29,7 +28,7 @@ func copyClients(t testing.TB, e *Engine) (clients []*clienttable.Client) {
 func reload(l *lab) { l.clients.Replace(copyClients(l.t, l.Engine)) }
 
 // storedRegister returns the register as a replica would find it in the pieces of e.
-func storedRegister(t testing.TB, e *Engine) *register.Register {
+func storedRegister(t testing.TB, e *Engine) *clienttable.Register {
 	table := clienttable.New(clienttable.Config{Params: &e.cfg.Params, Store: e.store})
 	table.Replace(copyClients(t, e))
 	return table.Register()

@@ -9,7 +9,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
-	"github.com/pbft-go/pbft/internal/replica/refill"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -97,7 +96,7 @@ func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	e.loadKeys()
 	e.history = history{limit: c.HistoryBytes, unsavedFrom: math.MaxUint64}
 	e.history.clear()
-	e.refiller = &refill.Refiller{Cluster: c.Cluster, Self: int(c.Self), Store: historyStore{e}}
+	e.refiller = &Refiller{Cluster: c.Cluster, Self: int(c.Self), Store: historyStore{e}}
 	return e, nil
 }
 

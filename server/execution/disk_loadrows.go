@@ -5,7 +5,7 @@ import (
 	"runtime"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/parallel"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -114,7 +114,7 @@ func (t rowTable) load(loader *merkle.Loader, width, workers, maxBytes int) erro
 	}
 
 	stripes := (merkle.NumBuckets + width - 1) / width
-	return parallel.Try(workers, stripes, func(worker, stripe int) error {
+	return wait.TryEach(workers, stripes, func(worker, stripe int) error {
 		buffer := &buffers[worker]
 		buffer.first = stripe * width
 		end := min(buffer.first+width, merkle.NumBuckets)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
-	"github.com/pbft-go/pbft/internal/replica/refill"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -110,7 +109,7 @@ func (s *saver) endRefill() {
 
 // HistoryStatus describes how complete the history on disk is.
 type HistoryStatus struct {
-	refill.Status
+	RefillStatus
 	Held    archive.Holdings
 	Wanted  archive.Ranges // Wanted holds the batches that should be on disk. Later ones are in the write-ahead log.
 	Suspect bool           // Suspect is set if damage has been found, and Held does not reflect all of it yet.
@@ -133,12 +132,13 @@ func (e *Engine) HistoryStatus() *HistoryStatus {
 	}
 
 	return &HistoryStatus{
-		Status: e.refiller.Status(), Held: e.Holdings(), Wanted: archive.Span(s.disk.floor, last), Suspect: s.scrub.suspect,
+		RefillStatus: e.refiller.Status(), Held: e.Holdings(),
+		Wanted: archive.Span(s.disk.floor, last), Suspect: s.scrub.suspect,
 		Oldest: cmp.Or(e.HistoryFirst(), last+1), Roomy: e.SavedHistoryBytes() < keepLimit(&e.cfg)/2,
 	}
 }
 
-// historyStore implements refill.Store. An engine without a disk only serves its history.
+// historyStore implements RefillStore. An engine without a disk only serves its history.
 type historyStore struct{ *Engine }
 
 func (h historyStore) Frontier() *crypto.Frontier { return &h.frontier }

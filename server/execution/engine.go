@@ -9,7 +9,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/replica/keytable"
-	"github.com/pbft-go/pbft/internal/replica/refill"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -131,7 +130,7 @@ type Engine struct {
 	changes   changeLog
 	watch     stopwatch
 	announced digestIndex
-	refiller  *refill.Refiller
+	refiller  *Refiller
 
 	readBuffer []byte     // holds the result of the last read
 	unchanged  quietRange // the latest batches that left the application's state as it was

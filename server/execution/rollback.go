@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // LastRollback returns what the state remembers of the recoveries that may have lost answered writes.
-func (e *Engine) LastRollback() rollback.Record { return rollback.Read(e.store) }
+func (e *Engine) LastRollback() rules.Rollback { return rules.ReadRollback(e.store) }
 
 // RollBack records that the batches after the last one may have been lost, voids the open proposals, and bars some
 // clients' keys. timeUS is the time in the recovery's plan. It must be called after RecordSeal or RecordRestore.
@@ -38,7 +38,7 @@ func (e *Engine) RollBack(timeUS int64, barred ...request.Key) {
 }
 
 // auditRollback adds the time and the floor to the act of the recovery, if the cluster keeps a trail.
-func (e *Engine) auditRollback(record rollback.Record) {
+func (e *Engine) auditRollback(record rules.Rollback) {
 	count, dated := e.pair(trailKey)
 	for serial := count; serial > dated; serial-- {
 		act := e.storedAct(serial)
@@ -98,4 +98,4 @@ func (e *Engine) Entries() statemachine.View { return e.store }
 func (e *Engine) HasSpaces() bool { return len(e.storedSpaces()) > 0 }
 
 // Floor returns the floor that the last rollback has set, for statemachine.FloorOf.
-func (s *appState) Floor() int64 { return rollback.Read(s.Store).Floor() }
+func (s *appState) Floor() int64 { return rules.ReadRollback(s.Store).Floor() }

@@ -1,8 +1,8 @@
 package execution
 
 import (
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/internal/replica/orderedread"
-	"github.com/pbft-go/pbft/internal/replica/timerload"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -96,7 +96,7 @@ func (e *Engine) renewingShare(total reading) int64 {
 const backlogUS = 1_000_000
 
 // describeTimers completes the report on the timers of the batch that has just been executed.
-func (e *Engine) describeTimers(used *timerload.Usage) {
+func (e *Engine) describeTimers(used *cputime.TimerUsage) {
 	used.Fired = len(e.out.Fired)
 	used.Mixed = len(e.run.batch.Ops) > 0
 	used.MayWait = !e.leaverIsDue() && !e.wantsProgram()

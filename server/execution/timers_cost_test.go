@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/timerload"
+	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -49,7 +49,7 @@ func TestTimersAreMeasuredAndLimited(t *testing.T) {
 		l.timeUS = 0
 		l.at(100, group(t, "c", 1, op{1, "a"}, op{2, "again"}, op{3, "b"}))
 
-		check := func(out *Output, timeUS int64, want timerload.Usage) {
+		check := func(out *Output, timeUS int64, want cputime.TimerUsage) {
 			t.Helper()
 			want.Due = true
 			want.MayWait = true
@@ -57,10 +57,10 @@ func TestTimersAreMeasuredAndLimited(t *testing.T) {
 				t.Errorf("got %+v at %d, want %+v at %d", got, l.TimeUS(), want, timeUS)
 			}
 		}
-		check(l.at(rules.Stamp(200, 0)), 200, timerload.Usage{Cut: true, Behind: true})
-		check(l.at(rules.Stamp(300, 1)), 300, timerload.Usage{Fired: 1, Took: 100, Cut: true, Behind: true})
+		check(l.at(rules.Stamp(200, 0)), 200, cputime.TimerUsage{Cut: true, Behind: true})
+		check(l.at(rules.Stamp(300, 1)), 300, cputime.TimerUsage{Fired: 1, Took: 100, Cut: true, Behind: true})
 
 		mixed := l.at(400, group(t, "c", 1, op{4, ""}, op{5, "c"}, op{6, "d"}))
-		check(mixed, 400, timerload.Usage{Fired: 2, Took: 201, Bytes: 10, Mixed: true})
+		check(mixed, 400, cputime.TimerUsage{Fired: 2, Took: 201, Bytes: 10, Mixed: true})
 	}
 }

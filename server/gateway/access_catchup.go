@@ -12,7 +12,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -79,7 +78,7 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 
 	// The backend waits only for the batches that it has prepared, so the votes for the latest ones must arrive first.
 	refusal := s.backend.Accepts()
-	takesPart := refusal == nil || backend.IsLowDisk(refusal)
+	takesPart := refusal == nil || IsLowDisk(refusal)
 	if askPeers && takesPart && s.catchUps.peerRounds.Allow() {
 		// Any query will do. A peer answers only after it has sent its votes for the batches that it has executed.
 		round, cancel := context.WithTimeout(ctx, peerRoundTimeout)

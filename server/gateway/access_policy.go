@@ -17,7 +17,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -159,7 +158,7 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 			"client %q has reached its limit of %d open calls at this replica; wait for some of them to finish", who.name, most)
 	}
 
-	return withLoad(backend.WithCaller(ctx, who.name), admitted.load), admitted, nil
+	return withLoad(WithCaller(ctx, who.name), admitted.load), admitted, nil
 }
 
 func (c *call) end() { c.account.calls.Add(-1) }

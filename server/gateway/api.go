@@ -8,7 +8,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -128,7 +127,7 @@ func (a api) submitPlain(
 	}
 
 	out := &pbftv1.SubmitResponse{
-		Client: order.client, Session: cmp.Or(order.named, identity.Short(agreed.session)), Number: order.number,
+		Client: order.client, Session: cmp.Or(order.named, request.ShortSession(agreed.session)), Number: order.number,
 		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N,
 		View: a.backend.Info().View, Replicas: a.role.agreeing(&agreed),
 		Result: agreed.result.Value, Tombstone: tombstoneOf(&agreed.result),
@@ -211,7 +210,7 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 	}
 
 	out := &pbftv1.GetOutcomeResponse{
-		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(found.session)), Number: in.GetNumber(),
+		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), request.ShortSession(found.session)), Number: in.GetNumber(),
 		Status: pbftv1.ReplyStatus(found.result.Status), N: found.result.N, Replicas: a.role.agreeing(&found.agreement),
 		Final: new(found.isFinal()), NumberOnly: &numberOnly,
 		Result: found.result.Value, Tombstone: tombstoneOf(&found.result),

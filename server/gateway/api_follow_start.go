@@ -15,9 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // This file finds the place at which a follower begins, and makes sure that it belongs to the cluster's history.
@@ -98,7 +96,7 @@ func (f *followService) feedOutflow(q feedQuery, send func(*feed.Page) error) ou
 // follow passes the selected part of a feed to send, or all of it if the backend cannot filter. It refuses a dated
 // cursor whose position may have been used again.
 func (s *Server) follow(ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
-	replica, ok := s.backend.(backend.Selector)
+	replica, ok := s.backend.(Selector)
 	if !ok {
 		return s.backend.Follow(ctx, part.Kind, from.Position, send)
 	}
@@ -127,8 +125,8 @@ func (s *Server) follow(ctx context.Context, part feed.Selection, from feed.Curs
 }
 
 // lastRollback returns what this replica knows of the rollbacks, or an error if one of them refuses the cursor.
-func (s *Server) lastRollback(ctx context.Context, from feed.Cursor) (last rollback.Record, err error) {
-	if replica, ok := s.backend.(backend.Selector); ok {
+func (s *Server) lastRollback(ctx context.Context, from feed.Cursor) (last rules.Rollback, err error) {
+	if replica, ok := s.backend.(Selector); ok {
 		last, err = replica.LastRollback(ctx)
 	}
 	if reused := from.Reused(last); reused != nil {
@@ -138,7 +136,7 @@ func (s *Server) lastRollback(ctx context.Context, from feed.Cursor) (last rollb
 }
 
 // withDate returns a page whose end is dated if it is a gap.
-func withDate(p feed.Page, last rollback.Record) *feed.Page {
+func withDate(p feed.Page, last rules.Rollback) *feed.Page {
 	if p.Gap {
 		p.Stamp = feed.Dated(p.Next, last).Stamp
 	}

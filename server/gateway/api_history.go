@@ -11,7 +11,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // historyWait is how long a call of ReadHistory may go without sending anything.
@@ -78,8 +77,8 @@ func (a api) AttestHistory(
 	})
 }
 
-func (a api) historyReader(ctx context.Context) backend.Reader {
-	return backend.Reader{Name: turnOwner(ctx, ""), SeesWrites: a.maySeeWritesNow(ctx) == nil}
+func (a api) historyReader(ctx context.Context) HistoryReader {
+	return HistoryReader{Name: turnOwner(ctx, ""), SeesWrites: a.maySeeWritesNow(ctx) == nil}
 }
 
 func (a api) mayReadRange(ctx context.Context, first, last uint64) error {
@@ -90,10 +89,10 @@ func (a api) mayReadRange(ctx context.Context, first, last uint64) error {
 	return err
 }
 
-func (adapter) ReadHistory(context.Context, backend.Reader, uint64, uint64, func([]byte) error) error {
+func (adapter) ReadHistory(context.Context, HistoryReader, uint64, uint64, func([]byte) error) error {
 	return errNoReplica
 }
 
-func (adapter) AttestHistory(context.Context, backend.Reader, uint64, uint64, crypto.Digest) ([]byte, error) {
+func (adapter) AttestHistory(context.Context, HistoryReader, uint64, uint64, crypto.Digest) ([]byte, error) {
 	return nil, errNoReplica
 }

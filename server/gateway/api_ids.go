@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // maxListedIDs is the maximum number of client ids in one response.
@@ -43,9 +43,9 @@ func (a api) reportAllowance(ctx context.Context, client string) {
 		return
 	}
 
-	trailer := metadata.Pairs(identity.ReadOnlyTrailer, "true")
+	trailer := metadata.Pairs(request.ReadOnlyTrailer, "true")
 	if _, err := a.auth.Speaks(callerOf(ctx), client); err == nil {
-		trailer = metadata.Pairs(identity.SpareIDsTrailer, strconv.Itoa(a.auth.SpareIDs(client)))
+		trailer = metadata.Pairs(request.SpareIDsTrailer, strconv.Itoa(a.auth.SpareIDs(client)))
 	}
 	_ = grpc.SetTrailer(ctx, trailer) // Without it, the caller finds out by submitting.
 }

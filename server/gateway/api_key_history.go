@@ -14,14 +14,13 @@ import (
 	"github.com/pbft-go/pbft/internal/history/keyhistory"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // maySeeWritesNow returns nil if the caller may see who has written what. The right history shows all operations, and
 // thus all writes of kv. Those of a program are raw entries, which also need the right to mirror them.
 func (s *Server) maySeeWritesNow(ctx context.Context) error {
 	err := s.mayNow(ctx, request.RightHistory)
-	if replica, ok := s.backend.(backend.Selector); ok && replica.RunsKV() {
+	if replica, ok := s.backend.(Selector); ok && replica.RunsKV() {
 		return err
 	}
 	if err != nil {

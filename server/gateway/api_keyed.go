@@ -10,7 +10,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file builds the responses and the replies for requests with an idempotency key.
@@ -41,7 +41,7 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 		Tombstone: tombstoneOf(&first.result), ResultBeginning: e.beginning, Warning: e.warning(),
 	}
 	if out.GetSession() == 0 {
-		out.Session = identity.Short(first.session)
+		out.Session = request.ShortSession(first.session)
 	}
 	out.Result, _ = e.value()
 	out.Warning = a.withRemedy(out.Warning, in.GetOp(), out.GetResult())
@@ -133,7 +133,7 @@ func (a api) executedOrder(e *executedWrite) *pbftv1.OrderResponse {
 // postRepeat fills in the reply to an attempt that was a repeat, which describes the first execution.
 func (s *Server) postRepeat(item *post, p Posting, first *idempotency.Record) {
 	// An id that a server has chosen means nothing to the caller, who knows the write by that of its first execution.
-	if identity.IsAutomatic(p.Client) {
+	if request.IsAutomatic(p.Client) {
 		p.Client = s.role.asCaller(first.Client)
 		p.Number = first.Result.Number
 	}

@@ -17,14 +17,13 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // rightToMirror returns the rights, any one of which lets a caller have entries and changes. Those bypass the
 // application's checks of its readers, as a backup does, but kv has no such checks. Its readers must not see the
 // changes from before their grants, whose dates the replica takes from the audit trail.
 func (s *Server) rightToMirror() request.Rights {
-	replica, ok := s.backend.(backend.Selector)
+	replica, ok := s.backend.(Selector)
 	if ok && replica.RunsKV() && s.config().RulesVersion >= rules.AuditSince {
 		return request.RightQuery | request.RightBackup
 	}

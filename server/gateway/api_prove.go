@@ -17,7 +17,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -159,7 +158,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 }
 
 // signedDraft is like prove, but returns all that this replica has worked out.
-func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (*backend.Draft, error) {
+func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (*Draft, error) {
 	who := s.caller(ctx)
 	if err := s.signedBy(ctx, who); err != nil {
 		return nil, err

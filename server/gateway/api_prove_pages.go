@@ -8,7 +8,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -47,7 +46,7 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, fai
 		return invalid("op", "%v", err)
 	}
 
-	ctx, cancel := context.WithCancel(backend.WithCaller(ctx, q.Caller))
+	ctx, cancel := context.WithCancel(WithCaller(ctx, q.Caller))
 	defer cancel()
 	defer context.AfterFunc(s.leaving, cancel)() // Otherwise every idle follower would hold up a graceful stop.
 
@@ -56,7 +55,7 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, fai
 	var end feed.Position
 
 	// Only the first attempt waits long, or the waits could add up to more than the deadline.
-	switch replica, selects := s.backend.(backend.Selector); {
+	switch replica, selects := s.backend.(Selector); {
 	case selects && wanted.IsNarrow():
 		if failure == nil {
 			s.holdQuestion(ctx, replica, wanted, from)
@@ -82,7 +81,7 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, fai
 }
 
 // holdQuestion waits until a selection has an entry and the caller has a turn, but at most for feed.QuietPeriod.
-func (s *Server) holdQuestion(ctx context.Context, r backend.Selector, wanted feed.Selection, from feed.Position) {
+func (s *Server) holdQuestion(ctx context.Context, r Selector, wanted feed.Selection, from feed.Position) {
 	ctx, cancel := context.WithTimeout(ctx, feed.QuietPeriod)
 	defer cancel()
 

@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -13,7 +12,7 @@ func (s *Server) checkProxysID(client string) error {
 	if !s.hasReplica {
 		return nil
 	}
-	if err := identity.CheckInCluster(client); err != nil {
+	if err := request.CheckInCluster(client); err != nil {
 		return invalid("client", "%v", err)
 	}
 	return nil
@@ -31,5 +30,5 @@ func (s *Server) checkCallersForm(ctx context.Context, client string, number uin
 	if err != nil || found.result.Status == request.StatusNotExecuted {
 		return err
 	}
-	return invalid("client", "%v", identity.OtherForm(client, other, number))
+	return invalid("client", "%v", request.OtherForm(client, other, number))
 }

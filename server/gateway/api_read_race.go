@@ -4,7 +4,6 @@ import (
 	"context"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -28,7 +27,7 @@ type readRace struct {
 }
 
 // next records an attempt, and returns the batch just before which the next one should be answered, or 0 for at once.
-func (r *readRace) next(ctx context.Context, b Backend, raced bool, d *backend.Draft) uint64 {
+func (r *readRace) next(ctx context.Context, b Backend, raced bool, d *Draft) uint64 {
 	if !raced {
 		return 0
 	}

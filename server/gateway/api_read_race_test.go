@@ -8,7 +8,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -27,7 +26,7 @@ func (l *signerLab) read(batches ...[4]byte) (result byte, took time.Duration, e
 
 	answer := out.GetAnswer()
 	statement := signedanswer.Statement(l.s.cluster, answer)
-	l.checkSignatures(&backend.Draft{Answer: answer, Anchor: l.anchor, Statement: statement})
+	l.checkSignatures(&Draft{Answer: answer, Anchor: l.anchor, Statement: statement})
 	return answer.GetResult()[0], time.Since(began), nil
 }
 

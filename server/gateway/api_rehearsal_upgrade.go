@@ -9,7 +9,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
 
@@ -29,7 +28,7 @@ func newTrialTurns() *cputime.Scheduler {
 // tryUpgrade adds the outcome of a program's upgrade to a response. The rehearsal must have accepted the proposal,
 // which shows that the caller is a listed administrator.
 func (r rehearsalService) tryUpgrade(ctx context.Context, p *request.Program, out *pbftv1.RehearseResponse) error {
-	replica, ok := r.s.backend.(backend.UpgradeTrier)
+	replica, ok := r.s.backend.(UpgradeTrier)
 	if !ok {
 		return nil
 	}

@@ -11,7 +11,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/wire"
@@ -20,7 +19,7 @@ import (
 // A completeBackend has every method that the gateway calls.
 type completeBackend interface {
 	Backend
-	backend.Replica
+	Replica
 }
 
 // setBackend is the only place that asks what kind of backend b is.
@@ -31,10 +30,10 @@ func (s *Server) setBackend(b Backend) {
 		return
 	}
 
-	if cluster, ok := b.(backend.StandIn); ok {
+	if cluster, ok := b.(StandIn); ok {
 		s.role = proxyRole{s: s, cluster: cluster, front: b.(doorKeeper)}
 	}
-	source, _ := b.(backend.Feed)
+	source, _ := b.(Feed)
 	s.backend = adapter{Backend: b, feed: source, index: s.index}
 }
 
@@ -44,7 +43,7 @@ var errNoReplica = status.Error(codes.Unimplemented, "this server is not a repli
 // answers errNoReplica otherwise.
 type adapter struct {
 	Backend
-	feed  backend.Feed // feed is nil if the Backend cannot be followed.
+	feed  Feed // feed is nil if the Backend cannot be followed.
 	index int
 }
 

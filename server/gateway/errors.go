@@ -20,8 +20,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -182,10 +182,10 @@ func errUnavailable(ctx context.Context, err error) error {
 		return err
 	case errors.Is(ctx.Err(), context.Canceled):
 		return status.Error(codes.Canceled, "the caller cancelled the call")
-	case errors.Is(dismiss.Reason(ctx), context.DeadlineExceeded):
+	case errors.Is(ingress.DismissalReason(ctx), context.DeadlineExceeded):
 		return status.Error(codes.DeadlineExceeded, "the deadline passed before the replica answered")
 	case ctx.Err() != nil:
-		return status.Error(codes.DeadlineExceeded, dismiss.Reason(ctx).Error())
+		return status.Error(codes.DeadlineExceeded, ingress.DismissalReason(ctx).Error())
 	}
 	return later(codes.Unavailable, time.Second, "the replica cannot answer now: %v", err)
 }

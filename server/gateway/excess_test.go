@@ -28,7 +28,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/testing/rawgrpc"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
@@ -156,7 +155,7 @@ func TestSlowCallersAreClosed(t *testing.T) {
 		closedAfter("no request", 5*time.Second, func() { _, _ = io.ReadAll(p.connect("eve", "")) })
 		closedAfter("unfinished headers", 5*time.Second, func() { _, _ = io.ReadAll(p.connect("eve", "GET /")) })
 		closedAfter("an unfinished message", time.Minute, func() {
-			c := rawgrpc.New(p.connect("eve", ""))
+			c := testport.NewRawGRPC(p.connect("eve", ""))
 			c.Begin(pbftv1.ClientService_Submit_FullMethodName, 100<<10)
 			testport.Until(t, "the connection is closed", func() bool { return !c.IsOpen() })
 		})
@@ -192,20 +191,20 @@ func TestStrangersHaveSmallLimitsOnWhatGRPCHoldsForThem(t *testing.T) {
 	}
 	for limit, c := range map[string]struct {
 		each, fit int // The limit has room for fit connections with so many calls each.
-		call      func(*rawgrpc.Conn)
+		call      func(*testport.RawGRPC)
 	}{
-		"open calls of strangers": {250, 8, func(c *rawgrpc.Conn) { c.Begin(healthv1.Health_Watch_FullMethodName, 1) }},
-		"unfinished messages of strangers": {10, 6, func(c *rawgrpc.Conn) {
+		"open calls of strangers": {250, 8, func(c *testport.RawGRPC) { c.Begin(healthv1.Health_Watch_FullMethodName, 1) }},
+		"unfinished messages of strangers": {10, 6, func(c *testport.RawGRPC) {
 			c.Begin(pbftv1.ClientService_Submit_FullMethodName, 250<<10)
 		}},
-		"strangers have not read": {100, 5, func(c *rawgrpc.Conn) {
+		"strangers have not read": {100, 5, func(c *testport.RawGRPC) {
 			c.Call(reflection.ServerReflection_ServerReflectionInfo_FullMethodName, echoed)
 		}},
 	} {
 		simulate(t, false, func(t *testing.T, p *simulatedPort) {
-			conns, open := make([]*rawgrpc.Conn, c.fit+3), 0
+			conns, open := make([]*testport.RawGRPC, c.fit+3), 0
 			for i := range conns {
-				conns[i] = rawgrpc.New(p.connect("eve", ""))
+				conns[i] = testport.NewRawGRPC(p.connect("eve", ""))
 				for range c.each {
 					c.call(conns[i])
 				}

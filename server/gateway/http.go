@@ -26,7 +26,6 @@ import (
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -288,7 +287,7 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 		_ = conn.SetReadDeadline(time.Now()) // This fails only if the connection is already closed.
 	})
 	defer load.release()
-	ctx = withLoad(backend.WithCaller(withKeyHeaders(ctx, w, r), who.name), load)
+	ctx = withLoad(WithCaller(withKeyHeaders(ctx, w, r), who.name), load)
 
 	if r.Method == http.MethodPost {
 		body, ok := h.admitBody(w, r, rt, p, load)

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/history/feed"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -89,7 +88,7 @@ func (f *followService) serveLines(out *lineWriter, r *http.Request, flow outflo
 		defer header.Stop()
 	}
 
-	err := f.serve(backend.WithCaller(r.Context(), who.name), flow, out.interrupt)
+	err := f.serve(WithCaller(r.Context(), who.name), flow, out.interrupt)
 	cause := context.Cause(r.Context())
 	if cause != nil && status.Code(cause) != codes.Unknown { // Only the door ends a call with a status.
 		err = cause

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/localhttp"
-	"github.com/pbft-go/pbft/internal/base/redact"
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -92,7 +92,7 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 	}
 
 	u, err := url.Parse(raw)
-	shown := func() string { return redact.Text(strconv.Quote(raw)) }
+	shown := func() string { return escape.Redact(strconv.Quote(raw)) }
 	switch {
 	case err != nil || u.Opaque != "":
 		return nil, invalid(field, "%s is not a valid URL; use one such as http://localhost:20001/reply", shown())
@@ -113,7 +113,7 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 
 // refuseOtherSites responds with an error and returns true if r comes from another site's page, or is a reply.
 func (s *Server) refuseOtherSites(w http.ResponseWriter, r *http.Request) bool {
-	err := cmp.Or(localhttp.CheckReply(r), s.checkSite(r))
+	err := cmp.Or(httpguard.CheckReply(r), s.checkSite(r))
 	if err != nil {
 		s.crossSite.Add(1)
 		writeError(w, status.Error(codes.PermissionDenied, err.Error()))
@@ -137,7 +137,7 @@ func (s *Server) checkSite(r *http.Request) error {
 
 	// After DNS rebinding, the browser believes that this port is the page's own origin. Only the Host header, which
 	// still has the other site's name, gives such a request away.
-	if err := localhttp.CheckHost(r, *s.ownHosts.Load()); err != nil {
+	if err := httpguard.CheckHost(r, *s.ownHosts.Load()); err != nil {
 		return err
 	}
 

@@ -20,7 +20,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
@@ -275,7 +275,7 @@ func (p *poster) deliver(item post) error {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("User-Agent", localhttp.ReplyAgent)
+	r.Header.Set("User-Agent", httpguard.ReplyAgent)
 
 	resp, err := p.client.Do(r)
 	if err != nil {

@@ -10,14 +10,12 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dismiss"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -84,7 +82,7 @@ func (s *Server) newKeyedOrder(
 	req.Key = key
 
 	if session == 0 {
-		session = identity.Signed(s.cluster, in.GetSession(), req.Op)
+		session = request.SignedSession(s.cluster, in.GetSession(), req.Op)
 	}
 	group := request.Group{
 		Client: in.GetClient(), Session: session,
@@ -126,7 +124,7 @@ func (s *Server) authenticate(ctx context.Context, o *order) (err error) {
 
 	// Nothing has been submitted yet, so a refusal still tells the caller for certain that this call had no effect.
 	s.role.awaitReplicas(ctx)
-	if err := s.backend.Accepts(); backend.Refuses(err, &o.group) {
+	if err := s.backend.Accepts(); RefusesGroup(err, &o.group) {
 		return errNotReady(err)
 	}
 	return nil
@@ -245,7 +243,7 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 		}
 		return err
 	case <-ctx.Done():
-		return errUnknown(dismiss.Reason(ctx), o.client, o.number)
+		return errUnknown(ingress.DismissalReason(ctx), o.client, o.number)
 	case <-s.stopping:
 		return errUnknown(errStopping, o.client, o.number)
 	}
@@ -331,7 +329,7 @@ func (s *Server) await(ctx context.Context, waiter *waiter, ask func()) (agreeme
 			ask()
 			retry.Reset(pauses.Next())
 		case <-ctx.Done():
-			return agreement{}, errUnknown(dismiss.Reason(ctx), key.client, key.number)
+			return agreement{}, errUnknown(ingress.DismissalReason(ctx), key.client, key.number)
 		case <-s.stopping:
 			return agreement{}, errUnknown(errStopping, key.client, key.number)
 		}

@@ -10,8 +10,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file orders the requests of callers that bring no identity. The server fills in a client id, a number and a
@@ -34,7 +33,7 @@ func (s *Server) checkUnnumbered(ctx context.Context, in *pbftv1.SubmitRequest, 
 	}
 
 	sample := &pbftv1.SubmitRequest{
-		Client: identity.ReplicaStem(s.index),
+		Client: request.ReplicaStem(s.index),
 		Kind:   in.GetKind(), Op: in.GetOp(), ClientTime: in.ClientTime, ReplyUrl: in.GetReplyUrl(),
 	}
 	r, err := s.checkSubmit(sample, names)
@@ -43,7 +42,7 @@ func (s *Server) checkUnnumbered(ctx context.Context, in *pbftv1.SubmitRequest, 
 	}
 
 	s.role.awaitReplicas(ctx)
-	if err := s.backend.Accepts(); backend.RefusesKind(err, r.Kind) {
+	if err := s.backend.Accepts(); RefusesKind(err, r.Kind) {
 		return errNotReady(err)
 	}
 	return nil

@@ -8,8 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A dispenser hands out client ids and request numbers. It is safe for concurrent use.
@@ -20,8 +19,8 @@ import (
 // Callers wait for room in the order of their arrival, until their deadlines. The limits on calls and connections bound
 // their number.
 type dispenser struct {
-	open   func(context.Context) (backend.Counter, error) // open is called by one goroutine at a time.
-	window uint64                                         // window is client_window, which never changes.
+	open   func(context.Context) (Counter, error) // open is called by one goroutine at a time.
+	window uint64                                 // window is client_window, which never changes.
 
 	// keyless is set if clients have no keys. Ids are then plentiful, but the outcome of a closed number is lost.
 	keyless bool
@@ -40,7 +39,7 @@ func newDispenser(window int) *dispenser {
 
 // A counter is the state of one client id. The dispenser's mutex guards it.
 type counter struct {
-	backend.Counter
+	Counter
 	oldest     uint64 // oldest is the lowest unfinished number, or Next if there is none.
 	unfinished map[uint64]bool
 	doubtful   uint64 // doubtful is the lowest number whose caller has not learned the outcome, or 0.
@@ -114,7 +113,7 @@ func (d *dispenser) next() (t *automaticIdentity, hasCounter bool) {
 	}
 
 	t = &automaticIdentity{
-		client: s.Client, number: s.Next, session: identity.NewSession(), since: s.Since,
+		client: s.Client, number: s.Next, session: request.NewSession(), since: s.Since,
 		dispenser: d, counter: s, place: s.Next,
 	}
 	s.unfinished[s.Next] = true
@@ -131,7 +130,7 @@ func (d *dispenser) begin(ctx context.Context) error {
 
 	if opened.Next == 0 {
 		// Number 0 is avoided, because protobuf's JSON leaves it out of a response.
-		opened.Next = max(identity.FirstNumber(identity.ToStore, !d.keyless), 1)
+		opened.Next = max(request.FirstNumber(request.ToStore, !d.keyless), 1)
 	} else {
 		// A predecessor may have crashed with requests in flight. A longer step would close their numbers.
 		opened.Next += d.window / 4

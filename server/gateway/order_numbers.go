@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -72,7 +71,7 @@ func (s *Server) outcomeError(ctx context.Context, r *request.Result, client str
 
 // freeNumbers describes the numbers that a client can use instead of a used one.
 func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) string {
-	if identity.IsAutomatic(client) {
+	if request.IsAutomatic(client) {
 		return "send only the operation, and the server will choose another number"
 	}
 
@@ -92,7 +91,7 @@ func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) st
 // several replicas, which may run different releases.
 func (a api) loggedSession(session uint64) uint64 {
 	if a.json {
-		return identity.Short(session)
+		return request.ShortSession(session)
 	}
 	return session
 }

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -83,23 +82,23 @@ func (r *reservations) roomFor(name, client string) map[string]reserved {
 
 // reserveNumber adds a reserved number to the response of GetClientInfo, if the caller has asked for one.
 func (s *Server) reserveNumber(ctx context.Context, client string, next uint64) {
-	asked := metadata.ValueFromIncomingContext(ctx, identity.ReserveHeader)
+	asked := metadata.ValueFromIncomingContext(ctx, request.ReserveHeader)
 	voters := *s.members.Load()
 	seat := slices.Index(voters, s.index)
 	if len(asked) != 1 || seat < 0 {
 		return
 	}
 
-	purpose := identity.Purpose(asked[0])
+	purpose := request.Purpose(asked[0])
 	q := reservation{
 		client: client,
 		next:   next,
-		first:  identity.FirstNumber(purpose, s.auth != nil),
+		first:  request.FirstNumber(purpose, s.auth != nil),
 		reach:  uint64(s.config().ClientWindow) / 2, // A longer step could close the numbers that are in flight.
 		seat:   uint64(seat),
 		voters: uint64(len(voters)),
 	}
-	if purpose == identity.ToStore { // Any number of stored requests can be executed, if they are sent in order.
+	if purpose == request.ToStore { // Any number of stored requests can be executed, if they are sent in order.
 		q.reach = maxLeap
 	}
 
@@ -112,7 +111,7 @@ func (s *Server) reserveNumber(ctx context.Context, client string, next uint64) 
 	}
 
 	if number, ok := s.reservations.take(q); ok {
-		trailer := metadata.Pairs(identity.ReservedTrailer, strconv.FormatUint(number, 10))
+		trailer := metadata.Pairs(request.ReservedTrailer, strconv.FormatUint(number, 10))
 		_ = grpc.SetTrailer(ctx, trailer) // Without it, the caller picks a number at random.
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A retryError says that the outcome of a request with an automatic identity is unknown.
@@ -36,7 +36,7 @@ func (a api) adviseRetry(
 	// The caller of a cancelled call may still be listening, for example if it has closed only its half of a connection.
 	code := status.Code(err)
 	isUnknown := code == codes.DeadlineExceeded || code == codes.Canceled
-	if !isUnknown || !identity.IsAutomatic(in.GetClient()) {
+	if !isUnknown || !request.IsAutomatic(in.GetClient()) {
 		return err
 	}
 

@@ -12,7 +12,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -126,12 +125,12 @@ var errBehind = errors.New("some replicas have not yet executed the batch that u
 // isSame reports whether q describes the request that has used its number.
 func (s *Server) isSame(ctx context.Context, q *inquiry, used *verdict) (bool, error) {
 	if !q.hasOp {
-		return identity.Belongs(used.session, q.named), nil
+		return request.SessionBelongs(used.session, q.named), nil
 	}
 
-	match := identity.Compare(s.cluster, s.config().FormerIDs, used.session, q.named, q.op)
-	if match != identity.SameIfOp {
-		return match == identity.Same, nil
+	match := request.CompareSessions(s.cluster, s.config().FormerIDs, used.session, q.named, q.op)
+	if match != request.SameRequestIfOp {
+		return match == request.SameRequest, nil
 	}
 
 	// The sessions leave the question open, so the operations decide.

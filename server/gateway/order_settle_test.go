@@ -10,12 +10,11 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // unproven is a stand-in that gets no proofs from its cluster.
 type unproven struct {
-	backend.StandIn
+	StandIn
 	code codes.Code
 }
 

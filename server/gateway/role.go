@@ -4,7 +4,7 @@ import (
 	"context"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dismiss"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -114,7 +114,7 @@ type serving interface {
 	// door returns what stands between the server and its callers.
 	door() frontDoor
 	// dismisser returns what sends callers away while the server is cut off from the cluster, or nil.
-	dismisser() *dismiss.Dismisser
+	dismisser() *ingress.Dismisser
 	// sendsAway reports whether callers should take their next requests to another server.
 	sendsAway() bool
 

@@ -7,10 +7,9 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dismiss"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -25,7 +24,7 @@ const (
 // proxyRole is the role of the gateway in "pbft serve".
 type proxyRole struct {
 	s       *Server
-	cluster backend.StandIn
+	cluster StandIn
 	front   doorKeeper
 }
 
@@ -187,7 +186,7 @@ func (p proxyRole) indexPage() indexPage {
 
 func (p proxyRole) door() frontDoor { return p.front }
 
-func (p proxyRole) dismisser() *dismiss.Dismisser { return p.cluster.Dismisser() }
+func (p proxyRole) dismisser() *ingress.Dismisser { return p.cluster.Dismisser() }
 
 func (p proxyRole) sendsAway() bool { return p.cluster.Stopping() || p.dismisser().CutOff() != nil }
 

@@ -6,10 +6,8 @@ import (
 	"math"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dismiss"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -35,15 +33,15 @@ func (r replicaRole) newDispenser() *dispenser {
 	d.keyless = true // If clients have keys, a replica refuses the requests that would need an automatic identity.
 
 	opened := 0
-	d.open = func(ctx context.Context) (backend.Counter, error) {
-		client := fmt.Sprint(identity.ReplicaStem(r.s.index), opened%replicaIDs)
+	d.open = func(ctx context.Context) (Counter, error) {
+		client := fmt.Sprint(request.ReplicaStem(r.s.index), opened%replicaIDs)
 		_, next, _, err := r.s.backend.ClientInfo(ctx, client)
 		if err != nil {
-			return backend.Counter{}, err
+			return Counter{}, err
 		}
 
 		opened++
-		return backend.Counter{Client: client, Next: next, Span: d.window / 2}, nil
+		return Counter{Client: client, Next: next, Span: d.window / 2}, nil
 	}
 	return d
 }
@@ -107,7 +105,7 @@ func (replicaRole) checkServed(string) error { return nil }
 func (replicaRole) door() frontDoor { return noDoor{} }
 
 // dismisser returns nil, because clients choose among the replicas themselves.
-func (replicaRole) dismisser() *dismiss.Dismisser { return nil }
+func (replicaRole) dismisser() *ingress.Dismisser { return nil }
 func (replicaRole) sendsAway() bool               { return false }
 
 // limitCalls ends the calls at once, because the other replicas go on with their requests.

@@ -21,12 +21,11 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/base/linger"
-	"github.com/pbft-go/pbft/internal/base/refusal"
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
 	"github.com/pbft-go/pbft/server/auth"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
 )
@@ -151,7 +150,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
 
-	s.vouching = &vouching{s: s, issuer: voucher.NewIssuer(), routes: map[sessionKey][]clientRoute{}}
+	s.vouching = &vouching{s: s, issuer: message.NewVoucherIssuer(), routes: map[sessionKey][]clientRoute{}}
 	s.subscriptions = &subscriptions{s: s, byID: map[uint64]*subscription{}}
 	s.reads = newQuorumReads(s)
 	s.rollCalls = &rollCalls{s: s, byID: map[uint64]*rollCall{}}
@@ -177,7 +176,7 @@ func New(o Options, b Backend) (*Server, error) {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
 	s.http = &http.Server{
-		Handler: linger.Handler(handler), ReadHeaderTimeout: headerTimeout, ReadTimeout: requestTimeout,
+		Handler: httpguard.Linger(handler), ReadHeaderTimeout: headerTimeout, ReadTimeout: requestTimeout,
 		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ConnContext: withTokens, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
@@ -290,9 +289,9 @@ func (s *Server) Serve(ln net.Listener) error {
 // watchLimits returns a listener that logs the connections that a limit closes. Other refusals are left out, because
 // every scanner causes them.
 func (s *Server) watchLimits(ln net.Listener) net.Listener {
-	log := refusal.NewLog(s.log, time.Minute)
-	return &refusal.Listener{Listener: ln, Refused: func(from net.Addr, _ refusal.Reason, err error) {
-		if limit, ok := errors.AsType[*refusal.LimitError](err); ok {
+	log := oneport.NewRefusalLog(s.log, time.Minute)
+	return &oneport.RefusalListener{Listener: ln, Refused: func(from net.Addr, _ oneport.Refusal, err error) {
+		if limit, ok := errors.AsType[*oneport.LimitError](err); ok {
 			log.Closed(from, limit)
 		}
 	}}

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire/descriptor"
 )
 
@@ -77,7 +76,7 @@ func (w healthWatch) Context() context.Context { return w.ctx }
 // backend is not ready, or nil. The others are healthy as long as the process runs. The health service notifies its
 // watchers only of changes.
 func (s *Server) setReady(reason error) {
-	servesReads := reason == nil || backend.IsLowDisk(reason)
+	servesReads := reason == nil || IsLowDisk(reason)
 	s.setServing(servesReads, pbftv1.ReadService_ServiceDesc.ServiceName, pbftv1.FollowService_ServiceDesc.ServiceName)
 	s.setServing(reason == nil,
 		"", pbftv1.ClientService_ServiceDesc.ServiceName, pbftv1.CompatService_ServiceDesc.ServiceName)
@@ -101,7 +100,7 @@ type outage struct {
 
 // checkReady passes the backend's readiness on to the health service and the followers.
 func (s *Server) checkReady() {
-	s.setServing(!backend.IsLowDisk(s.backend.Accepts()), backend.DiskService)
+	s.setServing(!IsLowDisk(s.backend.Accepts()), DiskService)
 
 	reason := s.backend.Ready()
 	s.setReady(reason)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -41,8 +41,8 @@ type outbox struct {
 	wake wait.Bell     // wake signals that there is something to send, or that the stream has ended.
 	over chan struct{} // over is closed when the stream must end.
 
-	ticket voucher.Ticket // ticket and key were issued for this stream, and are sent with each ServerInfo.
-	key    voucher.Key
+	ticket message.Ticket // ticket and key were issued for this stream, and are sent with each ServerInfo.
+	key    message.Key
 
 	pass   atomic.Pointer[pass] // pass is nil unless the stream belongs to a known client with a key.
 	writes atomic.Bool          // writes is set if the stream was admitted with the right to submit requests.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -63,7 +62,7 @@ func (s *Server) send(to int, m message.Message) bool { return s.o.Send != nil &
 // (extensions.md 4.10).
 type vouching struct {
 	s      *Server
-	issuer *voucher.Issuer
+	issuer *message.VoucherIssuer
 
 	mu     sync.Mutex
 	routes map[sessionKey][]clientRoute // routes has at most one route per session and peer, to bound the MACs.
@@ -75,12 +74,12 @@ type vouching struct {
 type clientRoute struct {
 	peer int
 	id   uint64
-	key  voucher.Key
+	key  message.Key
 }
 
 func (v *vouching) subscribe(peer int, m *message.Subscribe) {
 	key := sessionKey{client: m.Client, session: m.Session}
-	ends := m.Ticket == voucher.Ticket{}
+	ends := m.Ticket == message.Ticket{}
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -169,9 +168,9 @@ func (v *vouching) read(peer int, reads []*message.Read) {
 
 // sendReads sends the vouchers for reads. A voucher gets a MAC if there is a result and the client has a ticket.
 func (v *vouching) sendReads(peer int, reads []*message.Read, out []message.Voucher) {
-	var batch voucher.Batch
+	var batch message.VoucherBatch
 	for i, m := range reads {
-		if o := &out[i]; !o.Digest.IsZero() && m.Ticket != (voucher.Ticket{}) {
+		if o := &out[i]; !o.Digest.IsZero() && m.Ticket != (message.Ticket{}) {
 			batch.Read(&o.MAC, v.issuer.Key(m.Ticket), o.Epoch, m.Nonce, m.Op, o.Digest)
 		}
 	}

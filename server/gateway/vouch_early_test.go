@@ -15,7 +15,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -101,19 +100,19 @@ func (x *site) send(to int, m message.Message) bool {
 	return true
 }
 
-// Draft implements backend.Drafter.
-func (x *site) Draft(asker int, q *message.FetchSignature, done func(*backend.Draft)) {
+// Draft implements Drafter.
+func (x *site) Draft(asker int, q *message.FetchSignature, done func(*Draft)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if asker != x.index {
 		x.drafts++
 	}
 	if q.Batch != q.Number || q.Batch > x.executed {
-		done(&backend.Draft{Err: errors.New("the batch has not executed the request")})
+		done(&Draft{Err: errors.New("the batch has not executed the request")})
 		return
 	}
 
-	d := &backend.Draft{Receipt: &pbftv1.Receipt{}, Anchor: epochproof.Anchor{Epoch: x.epoch, Voters: *x.s.members.Load()}}
+	d := &Draft{Receipt: &pbftv1.Receipt{}, Anchor: epochproof.Anchor{Epoch: x.epoch, Voters: *x.s.members.Load()}}
 	for _, member := range x.all {
 		d.Anchor.Keys = append(d.Anchor.Keys, member.key.Load().Public())
 	}
@@ -338,7 +337,7 @@ func TestEachPeersEarlyQuestionsHaveBoundsOfTheirOwn(t *testing.T) {
 		testport.Bubble(t, func(t *testing.T) {
 			x := newSites(t, 4)[0]
 			var drafts [4]int
-			x.drafter = draftFunc(func(asker int, _ func(*backend.Draft)) { drafts[asker]++ })
+			x.drafter = draftFunc(func(asker int, _ func(*Draft)) { drafts[asker]++ })
 
 			for id := range uint64(3 * maxProofs) {
 				x.serve(1, earlyReceipt(id, c.client))

@@ -12,7 +12,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -172,7 +171,7 @@ func (w *waitingRoom) release(client string, results []request.Result) (ready []
 func (g *signing) executed(client string, results []request.Result) {
 	for peer, room := range g.rooms[:len(g.s.config().Nodes)] {
 		for _, q := range room.release(client, results) {
-			g.drafter.Draft(peer, &q.FetchSignature, func(d *backend.Draft) {
+			g.drafter.Draft(peer, &q.FetchSignature, func(d *Draft) {
 				if d.Err == nil { // After a refusal, release 0.11 would send no more early questions.
 					q.signed.Store(q.Batch)
 					go g.reply(peer, q.ID, d)

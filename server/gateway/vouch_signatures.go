@@ -16,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/zip215"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -27,7 +26,7 @@ const maxProofs = 4000
 // signing signs this replica's answers, and gathers the signatures of its peers (docs/receipts.md).
 type signing struct {
 	s       *Server
-	drafter backend.Drafter // drafter is nil unless the backend is a replica.
+	drafter Drafter // drafter is nil unless the backend is a replica.
 	key     atomic.Pointer[crypto.Signer]
 	callers callRate
 	prompt  callRate // prompt paces the pages that are not held back.
@@ -64,7 +63,7 @@ func newSigning(s *Server) *signing {
 	g := &signing{s: s, callers: newCallRate(maxProofs), prompt: newPromptRate()}
 	g.writeSigners = newSignerRanking(writeTerms)
 	g.pageSigners = newSignerRanking(pageTerms)
-	g.drafter, _ = s.backend.(backend.Drafter)
+	g.drafter, _ = s.backend.(Drafter)
 	for i := range g.peers {
 		g.peers[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs)
 		g.rooms[i] = newWaitingRoom()
@@ -83,13 +82,13 @@ func signedBytes(receipt bool, statement []byte, m *message.Signature) (crypto.T
 }
 
 // splitStatement cuts off the digest of the result, with which both receipts and answers end.
-func splitStatement(d *backend.Draft) (question []byte, result crypto.Digest) {
+func splitStatement(d *Draft) (question []byte, result crypto.Digest) {
 	end := len(d.Statement) - len(result)
 	return d.Statement[:end], crypto.Digest(d.Statement[end:])
 }
 
 // sign returns the signature of a draft, which is blank if there is no key or no answer.
-func (g *signing) sign(key *crypto.Signer, id uint64, d *backend.Draft) *message.Signature {
+func (g *signing) sign(key *crypto.Signer, id uint64, d *Draft) *message.Signature {
 	m := &message.Signature{ID: id, N: d.N, TimeUS: d.TimeUS}
 	if key != nil && d.Err == nil {
 		tag, signed := signedBytes(d.Receipt != nil, d.Statement, m)
@@ -110,7 +109,7 @@ func (g *signing) serve(peer int, q *message.FetchSignature) {
 	}
 
 	if !g.rooms[peer].hasAnswered(q) && g.peers[peer].Allow() {
-		g.drafter.Draft(peer, q, func(d *backend.Draft) {
+		g.drafter.Draft(peer, q, func(d *Draft) {
 			go func() {
 				g.concedeGap(peer, q, d)
 				g.reply(peer, q.ID, d)
@@ -119,7 +118,7 @@ func (g *signing) serve(peer int, q *message.FetchSignature) {
 	}
 }
 
-func (g *signing) reply(peer int, id uint64, d *backend.Draft) {
+func (g *signing) reply(peer int, id uint64, d *Draft) {
 	g.s.send(peer, g.sign(g.key.Load(), id, d))
 }
 
@@ -139,7 +138,7 @@ func (g *signing) take(peer int, m *message.Signature) {
 // gather is like poll.gather, for a question that gets a single attempt.
 func (g *signing) gather(
 	ctx context.Context, q message.FetchSignature, patience time.Duration,
-) (*backend.Draft, error) {
+) (*Draft, error) {
 	p := g.pollFor(ctx, &q, false)
 	defer p.finish()
 	return p.gather(ctx, q, patience)
@@ -154,7 +153,7 @@ func (g *signing) peersNeeded(members []int) int {
 }
 
 // signaturesNeeded returns how many voters must sign a draft.
-func signaturesNeeded(d *backend.Draft) int {
+func signaturesNeeded(d *Draft) int {
 	if d.Receipt == nil {
 		return signedanswer.Needed(d.Anchor, d.Answer)
 	}
@@ -165,7 +164,7 @@ func signaturesNeeded(d *backend.Draft) int {
 
 // confirms reports whether m is a voter's valid signature of a draft's statement. It refuses the crafted signatures
 // that only ZIP 215 accepts, because they are slow to verify in other languages.
-func (g *signing) confirms(m peerSignature, d *backend.Draft, receipt bool) bool {
+func (g *signing) confirms(m peerSignature, d *Draft, receipt bool) bool {
 	// An invalid signature is the slowest to check, and one for another result need not be checked at all.
 	_, result := splitStatement(d)
 	otherResult := !m.Result.IsZero() && m.Result != result
@@ -179,13 +178,13 @@ func (g *signing) confirms(m peerSignature, d *backend.Draft, receipt bool) bool
 }
 
 // isClaim reports whether m comes from a voter that had an answer to sign.
-func isClaim(m peerSignature, d *backend.Draft) bool {
+func isClaim(m peerSignature, d *Draft) bool {
 	return slices.Contains(d.Anchor.Voters, m.peer) && !m.isBlank()
 }
 
 // addOwnSignature signs a draft, and reports whether the signature counts. It does not if this replica has no vote, or
 // if its key is that of another epoch. Otherwise it is bound to be valid, so it is not verified.
-func (g *signing) addOwnSignature(id uint64, d *backend.Draft) (peerSignature, bool) {
+func (g *signing) addOwnSignature(id uint64, d *Draft) (peerSignature, bool) {
 	key := g.key.Load()
 	m := peerSignature{peer: g.s.index, Signature: g.sign(key, id, d)}
 
@@ -196,7 +195,7 @@ func (g *signing) addOwnSignature(id uint64, d *backend.Draft) (peerSignature, b
 	return m, counts
 }
 
-func addSignature(d *backend.Draft, m peerSignature) {
+func addSignature(d *Draft, m peerSignature) {
 	replica := uint32(m.peer)
 	if d.Receipt != nil {
 		d.Receipt.Signatures = append(d.Receipt.Signatures, &pbftv1.ReceiptSignature{Replica: replica, Signature: m.Bytes[:]})

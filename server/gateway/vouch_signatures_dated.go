@@ -7,12 +7,11 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // addClocks adds further signatures to a dated receipt that has enough to be valid, as far as they arrive in time. A
 // faulty signer could otherwise answer first, and make the time useless with a clock that is far ahead.
-func (p *poll) addClocks(ctx context.Context, r *round, d *backend.Draft, signed quorum.Set, patience time.Duration) {
+func (p *poll) addClocks(ctx context.Context, r *round, d *Draft, signed quorum.Set, patience time.Duration) {
 	if d.Answer.GetSubject() != pbftv1.Subject_SUBJECT_DATED_RECEIPT {
 		return
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -26,7 +25,7 @@ const (
 
 // pinGap has the next attempt at a question name the end of a draft's gap, if it has one, so that signers who lack more
 // of the history can agree.
-func pinGap(q *message.FetchSignature, d *backend.Draft) {
+func pinGap(q *message.FetchSignature, d *Draft) {
 	if end, isGap := signedanswer.WritesGap(d.Answer); isGap {
 		q.Batch = end.Batch
 	}
@@ -34,7 +33,7 @@ func pinGap(q *message.FetchSignature, d *backend.Draft) {
 
 // concedeGap turns a draft into the gap that a peer's question names, if this replica has those batches, but nobody
 // confirms them. While one replica is silent, they could otherwise be proved neither as entries nor as a gap.
-func (g *signing) concedeGap(peer int, q *message.FetchSignature, d *backend.Draft) {
+func (g *signing) concedeGap(peer int, q *message.FetchSignature, d *Draft) {
 	if pbftv1.Subject(q.Subject) != pbftv1.Subject_SUBJECT_WRITES || q.Batch == 0 || d.Err != nil {
 		return
 	}

@@ -11,7 +11,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -40,7 +39,7 @@ type round struct {
 	open     quorum.Set // open holds the peers that have been asked, until they answer.
 	spared   []int      // spared holds the peers that have not been asked, quickest first.
 
-	ours backend.Draft // ours is this replica's answer, if it has one. It leaves out the result, which may be large.
+	ours Draft         // ours is this replica's answer, if it has one. It leaves out the result, which may be large.
 	work time.Duration // work is how long that answer took.
 
 	ranking *signerRanking // ranking is nil if the peers are not timed.
@@ -67,13 +66,13 @@ func (p *poll) newID() uint64 {
 
 // gather makes one attempt to have this replica's answer signed. The peers work out their answers at the same time as
 // this replica, so it takes a single round trip. If too few of them sign, it returns the draft together with the error.
-func (p *poll) gather(ctx context.Context, q message.FetchSignature, patience time.Duration) (*backend.Draft, error) {
+func (p *poll) gather(ctx context.Context, q message.FetchSignature, patience time.Duration) (*Draft, error) {
 	s := p.g.s
 	r := p.begin(q)
 
-	var draft *backend.Draft
-	drafted := make(chan *backend.Draft, 1)
-	p.g.drafter.Draft(s.index, &r.question, func(d *backend.Draft) { drafted <- d })
+	var draft *Draft
+	drafted := make(chan *Draft, 1)
+	p.g.drafter.Draft(s.index, &r.question, func(d *Draft) { drafted <- d })
 	select {
 	case draft = <-drafted:
 	case <-ctx.Done():
@@ -85,7 +84,7 @@ func (p *poll) gather(ctx context.Context, q message.FetchSignature, patience ti
 		return nil, draft.Err
 	}
 	r.work = time.Since(r.began)
-	r.ours = backend.Draft{Statement: draft.Statement, N: draft.N, Anchor: draft.Anchor}
+	r.ours = Draft{Statement: draft.Statement, N: draft.N, Anchor: draft.Anchor}
 
 	// A small question can have a large answer, which stays in memory while the signatures are awaited.
 	if l, ok := ctx.Value(loadKey{}).(*load); ok {
@@ -195,7 +194,7 @@ func (p *poll) confirms(r *round, m peerSignature) bool {
 
 // signAtOnce adds this replica's signature to a draft, and those from earlier rounds that it needs and that fit it. It
 // returns the signers.
-func (p *poll) signAtOnce(r *round, draft *backend.Draft, needed int) (signed quorum.Set) {
+func (p *poll) signAtOnce(r *round, draft *Draft, needed int) (signed quorum.Set) {
 	own, counts := p.g.addOwnSignature(r.question.ID, draft)
 	if counts {
 		signed = signed.With(own.peer)
@@ -213,7 +212,7 @@ func (p *poll) signAtOnce(r *round, draft *backend.Draft, needed int) (signed qu
 }
 
 // collect adds the needed number of signatures to a draft that has just been made.
-func (p *poll) collect(ctx context.Context, r *round, draft *backend.Draft, patience time.Duration) error {
+func (p *poll) collect(ctx context.Context, r *round, draft *Draft, patience time.Duration) error {
 	needed := signaturesNeeded(draft)
 	if p.own {
 		needed = 1

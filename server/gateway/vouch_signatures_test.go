@@ -6,14 +6,13 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-type draftFunc func(asker int, done func(*backend.Draft))
+type draftFunc func(asker int, done func(*Draft))
 
-func (f draftFunc) Draft(asker int, _ *message.FetchSignature, done func(*backend.Draft)) {
+func (f draftFunc) Draft(asker int, _ *message.FetchSignature, done func(*Draft)) {
 	f(asker, done)
 }
 
@@ -24,7 +23,7 @@ func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
 		"a negative time":    func(m *message.Signature) { m.TimeUS = -1 },
 	} {
 		s := &Server{}
-		d := &backend.Draft{Answer: &pbftv1.Answer{}, Anchor: epochproof.Anchor{Voters: []int{0, 1, 2, 3}}}
+		d := &Draft{Answer: &pbftv1.Answer{}, Anchor: epochproof.Anchor{Voters: []int{0, 1, 2, 3}}}
 		d.Statement = make([]byte, len(crypto.Digest{}))
 		for i := range 4 {
 			d.Anchor.Keys = append(d.Anchor.Keys, crypto.DevelopmentSigner(s.cluster, i).Public())
@@ -32,7 +31,7 @@ func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
 		s.members.Store(&d.Anchor.Voters)
 		g := newSigning(s)
 		g.key.Store(new(crypto.DevelopmentSigner(s.cluster, 0)))
-		g.drafter = draftFunc(func(_ int, done func(*backend.Draft)) { done(d) })
+		g.drafter = draftFunc(func(_ int, done func(*Draft)) { done(d) })
 		s.o.Send = func(to int, q message.Message) bool {
 			m := &message.Signature{ID: q.(*message.FetchSignature).ID}
 			if to == 1 {
@@ -56,7 +55,7 @@ func TestEachPeerHasItsOwnBudgetOfSignatures(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		var drafts [3]int
 		g := newSigning(&Server{})
-		g.drafter = draftFunc(func(asker int, _ func(*backend.Draft)) { drafts[asker]++ })
+		g.drafter = draftFunc(func(asker int, _ func(*Draft)) { drafts[asker]++ })
 		for range 3 * maxProofs {
 			g.serve(1, &message.FetchSignature{})
 		}

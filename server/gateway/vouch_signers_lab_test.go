@@ -14,7 +14,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -83,13 +82,13 @@ func (l *signerLab) setVoters(voters ...int) {
 }
 
 // draft returns a replica's answer.
-func (l *signerLab) draft(replica int, q *message.FetchSignature) *backend.Draft {
+func (l *signerLab) draft(replica int, q *message.FetchSignature) *Draft {
 	if l.questions[q.ID] == 0 {
 		l.named = append(l.named, q.Batch)
 		l.questions[q.ID] = len(l.named)
 	}
 
-	d := &backend.Draft{Anchor: l.anchor}
+	d := &Draft{Anchor: l.anchor}
 	result := []byte{l.result}
 	if l.batchAt != nil {
 		result[0] = l.batchAt(replica, l.questions[q.ID])
@@ -114,8 +113,8 @@ func (l *signerLab) draft(replica int, q *message.FetchSignature) *backend.Draft
 	return d
 }
 
-// Draft implements backend.Drafter.
-func (l *signerLab) Draft(_ int, q *message.FetchSignature, done func(*backend.Draft)) {
+// Draft implements Drafter.
+func (l *signerLab) Draft(_ int, q *message.FetchSignature, done func(*Draft)) {
 	d := l.draft(0, q)
 	time.AfterFunc(l.work, func() { done(d) })
 }
@@ -191,7 +190,7 @@ func (l *signerLab) sign(subject pbftv1.Subject) time.Duration {
 }
 
 // checkSignatures checks that a draft has just enough signatures, and that they are valid ones of different voters.
-func (l *signerLab) checkSignatures(d *backend.Draft) {
+func (l *signerLab) checkSignatures(d *Draft) {
 	l.t.Helper()
 	var signers quorum.Set
 	check := func(replica uint32, signature []byte, m *message.Signature) {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/redact"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // mostLines is the maximum number of queued lines. Once it is reached, new lines are dropped and counted until
@@ -116,7 +116,7 @@ func (q *Queue) writeLine(l *line) {
 			q.mu.Unlock()
 		}
 	}
-	if l.to.Handle(ctx, redact.Record(l.record)) != nil {
+	if l.to.Handle(ctx, escape.RedactRecord(l.record)) != nil {
 		q.mu.Lock()
 		q.lost++
 		q.dropped++

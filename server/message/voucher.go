@@ -1,9 +1,6 @@
 package message
 
-import (
-	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/protocol/voucher"
-)
+import "github.com/pbft-go/pbft/crypto"
 
 // The messages in this file serve clients that talk to a single replica (extensions.md 4.10 and 10). They travel
 // from gateway to gateway, and never enter the consensus core.
@@ -13,7 +10,7 @@ type Subscribe struct {
 	ID      uint64 // ID is chosen by the sender.
 	Client  string
 	Session uint64
-	Ticket  voucher.Ticket // Ticket is the ticket that the receiver gave the client. Zero ends the subscription.
+	Ticket  Ticket // Ticket is the ticket that the receiver gave the client. Zero ends the subscription.
 
 	// From is the last batch for which the sender has produced results. Unless it is 0, the receiver also vouches for the
 	// session's recent blocks, starting with that batch.
@@ -28,8 +25,8 @@ type Read struct {
 	ID     uint64 // ID is chosen by the sender.
 	Nonce  uint64 // Nonce is chosen by the client.
 	Op     []byte
-	Ticket voucher.Ticket // Ticket is zero if the caller trusts the sender and needs no MAC.
-	Owner  string         // Owner is the name of the client, according to the sender. It affects only when the read runs.
+	Ticket Ticket // Ticket is zero if the caller trusts the sender and needs no MAC.
+	Owner  string // Owner is the name of the client, according to the sender. It affects only when the read runs.
 
 	// RollCall asks the receiver to vouch for its epoch and view, instead of a result.
 	RollCall bool
@@ -44,7 +41,7 @@ type Voucher struct {
 	Epoch uint64
 	// Digest is the digest of the block or of the read's result. Zero means that the read has to be ordered.
 	Digest crypto.Digest
-	MAC    voucher.MAC
+	MAC    MAC
 	// View is the sender's view in the answer to a roll call, and otherwise 0.
 	View uint64
 }

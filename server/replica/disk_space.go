@@ -8,10 +8,10 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -105,7 +105,7 @@ func (r *Replica) updateSpace(space storage.Space) {
 		reason := fmt.Sprintf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
 			"but the replica needs %d MiB before it accepts new requests; free some space there, or %s",
 			r.o.Index, r.disk.dir, space.Free>>20, (space.Required+1<<20-1)>>20, remedy)
-		check.low = backend.LowDisk{Reason: reason}
+		check.low = gateway.LowDisk{Reason: reason}
 	}
 	r.space.last.Store(check)
 
@@ -127,7 +127,7 @@ func (r *Replica) checkDisks() error {
 		return err
 	}
 	if r.refusesWrites() {
-		return backend.ErrLowDisks
+		return gateway.ErrLowDisks
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
-	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
+	"github.com/pbft-go/pbft/internal/replica/search"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -45,7 +45,7 @@ type executor struct {
 	timers      timerWatch
 	timeIsAhead bool // timeIsAhead is what watchTime has last logged.
 
-	finder  *receiptsearch.Finder // finder searches the history for old requests.
+	finder  *search.ReceiptFinder // finder searches the history for old requests.
 	history historyTurns
 
 	searches writeSearches
@@ -81,7 +81,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
 
 	e.MeasureCosts(x.clock)
-	x.finder = receiptsearch.NewFinder(x.useHistory, x.busyUntil)
+	x.finder = search.NewReceiptFinder(x.useHistory, x.busyUntil)
 	x.searches.steps = cputime.NewScheduler(cputime.Limits{Share: writeSearchShare, WantedUntil: x.busyUntil})
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))

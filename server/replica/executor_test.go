@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/trace"
+	"github.com/pbft-go/pbft/internal/replica/monitor"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -18,7 +18,7 @@ import (
 // testExecutor returns an executor for replica 0 that is not running yet.
 func testExecutor(replicas int) *executor {
 	r := &Replica{
-		trace: trace.New(),
+		trace: monitor.NewTracer(),
 		cfg:   &config.Config{Nodes: make([]config.Node, replicas)}, log: slog.New(slog.DiscardHandler),
 		inbox: newInbox(replicas), halted: make(chan struct{}),
 	}

@@ -18,7 +18,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/evidence"
-	"github.com/pbft-go/pbft/internal/replica/dissentwatch"
+	"github.com/pbft-go/pbft/internal/replica/monitor"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
@@ -26,7 +26,7 @@ import (
 // dissenters is what a replica holds against its peers (docs/dissent.md).
 type dissenters struct {
 	book     evidence.Book
-	detector atomic.Pointer[dissentwatch.Detector]
+	detector atomic.Pointer[monitor.DissentDetector]
 	unsaved  wait.Bell // unsaved rings when the book gains an exhibit.
 }
 
@@ -40,7 +40,7 @@ func memberOf(cfg *config.Config, i int) evidence.Member {
 // watchEpoch starts a detector for the current epoch. Peers that had another key before start with a clean record.
 func (r *Replica) watchEpoch(before *config.Config) {
 	cfg := r.config()
-	r.dissent.detector.Store(dissentwatch.New(r.core, func(peer int, kind string, exhibit *pbftv1.Exhibit) {
+	r.dissent.detector.Store(monitor.NewDissentDetector(r.core, func(peer int, kind string, exhibit *pbftv1.Exhibit) {
 		if exhibit != nil && kind == evidence.Views && r.disk == nil {
 			return // A liar may have replayed a message from before the cluster started afresh.
 		}
@@ -85,10 +85,10 @@ func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
 	return kept
 }
 
-// Exhibits implements backend.Replica.
+// Exhibits implements gateway.Replica.
 func (b served) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Exhibits(), nil }
 
-// KeepExhibit implements backend.Replica.
+// KeepExhibit implements gateway.Replica.
 func (b served) KeepExhibit(exhibit *pbftv1.Exhibit) error {
 	if !evidence.Conclusive(exhibit, b.disk != nil) {
 		return status.Error(codes.InvalidArgument, "clients cannot submit exhibits about checkpoints, "+

@@ -25,7 +25,7 @@ type arrival struct {
 	refilled atomic.Bool // refilled is set once it has then had all the history that it can fetch.
 }
 
-// Linked implements backend.Replica.
+// Linked implements gateway.Replica.
 func (b served) Linked() error {
 	members := len(b.members())
 	hasSpare := members > b.quorum()

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/replica/trace"
+	"github.com/pbft-go/pbft/internal/replica/monitor"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
@@ -25,6 +25,6 @@ func (r *Replica) traceEvent(e *consensus.Event) {
 	}
 }
 
-func (r *Replica) tracePosition(info *consensus.Info) trace.Position {
-	return trace.Position{Epoch: r.core.Epoch(), View: info.View, Primary: info.Primary}
+func (r *Replica) tracePosition(info *consensus.Info) monitor.TracePosition {
+	return monitor.TracePosition{Epoch: r.core.Epoch(), View: info.View, Primary: info.Primary}
 }

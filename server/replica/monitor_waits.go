@@ -5,7 +5,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/waits"
+	"github.com/pbft-go/pbft/internal/replica/monitor"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -13,7 +13,7 @@ import (
 // sampleWaits shows the watch of long waits what the core sees. Only the event loop calls it.
 func (r *Replica) sampleWaits(state *loopState) {
 	info := &state.info
-	r.waits.Tick(state.at, waits.Sample{
+	r.waits.Tick(state.at, monitor.WaitSample{
 		Epoch:     info.Epoch,
 		View:      info.View,
 		Current:   info.Status == message.Normal && !state.pursuit.behind,

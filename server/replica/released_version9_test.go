@@ -12,7 +12,6 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/client/pbftkv"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -229,7 +228,7 @@ func (c *foundedCluster) floor() int64 {
 	if !c.restored || status.Replicas[0].Claim.GetRulesVersion() < rules.KVFloorSince {
 		return 0
 	}
-	return rollback.FloorAt(c.restoredAt.UnixMicro())
+	return rules.FloorAt(c.restoredAt.UnixMicro())
 }
 
 func (c *foundedCluster) expectNextHolder(store *pbftkv.Store, old releasedLock) {

@@ -52,10 +52,9 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/monitor"
 	"github.com/pbft-go/pbft/internal/replica/seals"
 	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/internal/replica/trace"
-	"github.com/pbft-go/pbft/internal/replica/waits"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -175,10 +174,10 @@ type Replica struct {
 
 	events    eventLog
 	dissent   dissenters
-	trace     *trace.Recorder
+	trace     *monitor.Tracer
 	window    windowClock
 	arrival   arrival
-	waits     waits.Watch
+	waits     monitor.WaitWatch
 	loopState atomic.Pointer[loopState] // loopState is nil before the first tick.
 	space     diskSpace
 	lies      liar
@@ -266,7 +265,7 @@ func New(o Options) (*Replica, error) {
 	r.dissent.unsaved = wait.NewBell()
 	r.founder.orders = map[string]bool{}
 	r.founder.ordered = make(chan struct{})
-	r.trace = trace.New()
+	r.trace = monitor.NewTracer()
 	r.lies.init(r)
 
 	if err := r.build(); err != nil {

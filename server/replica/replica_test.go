@@ -17,7 +17,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-	"github.com/pbft-go/pbft/internal/testing/testdisk"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -29,7 +28,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
 	}
-	testdisk.Cheapen()
+	longtest.CheapenDisks()
 	debug.SetGCPercent(400) // the clusters allocate a lot but retain little
 	m.Run()
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-var _ backend.Drafter = served{}
+var _ gateway.Drafter = served{}
 
 var errNotCurrent = errors.New("it is busy, behind, between two epochs or without a vote")
 
 // Draft answers a question once the replica has reached its read floor, and the batches that the question names.
-func (b served) Draft(asker int, question *message.FetchSignature, done func(*backend.Draft)) {
+func (b served) Draft(asker int, question *message.FetchSignature, done func(*gateway.Draft)) {
 	read := &driver.Read{Op: question.Op, WaitOnly: true}
 	if floor := b.readFrom.Load(); floor != nil {
 		read.From = *floor
@@ -72,11 +72,11 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 		engine := b.exec.Engine
 		known := b.known.Cluster()
 		if !reached || b.withheld() != nil || engine.Epoch() != read.From.Epoch || engine.Epoch() != known.Epoch() {
-			done(&backend.Draft{Err: errNotCurrent})
+			done(&gateway.Draft{Err: errNotCurrent})
 			return
 		}
 
-		draft := &backend.Draft{
+		draft := &gateway.Draft{
 			N: engine.LastExecuted(), TimeUS: engine.TimeUS(), Anchor: known.Anchor(), Chain: known.Chain(),
 		}
 		if subject == pbftv1.Subject_SUBJECT_OUTCOME {
@@ -95,7 +95,7 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 }
 
 // fillDraft adds the answer or the receipt to a draft. It runs on the executor.
-func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature, read *driver.Read) error {
+func (b served) fillDraft(draft *gateway.Draft, question *message.FetchSignature, read *driver.Read) error {
 	engine := b.exec.Engine
 	switch subject := pbftv1.Subject(question.Subject); subject {
 	case pbftv1.Subject_SUBJECT_RECEIPT:
@@ -153,7 +153,7 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 }
 
 // setAnswer completes a draft with the result of a question. The caller is empty unless the result depends on it.
-func (b served) setAnswer(d *backend.Draft, q *message.FetchSignature, caller string, result []byte) {
+func (b served) setAnswer(d *gateway.Draft, q *message.FetchSignature, caller string, result []byte) {
 	d.Answer = &pbftv1.Answer{
 		ClusterId: b.cluster[:], Epoch: d.Anchor.Epoch, Voters: uint32(len(d.Anchor.Voters)),
 		VotersDigest: signedanswer.VotersDigest(d.Anchor), Subject: pbftv1.Subject(q.Subject), Nonce: q.Nonce[:], Op: q.Op,

@@ -8,7 +8,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -33,7 +32,7 @@ func writeWithProof(t *testing.T, c *replicatest.Cluster, replica int, way strin
 	op := []byte("put a b")
 	r := request.Request{Number: number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime}
 	in := &pbftv1.SubmitRequest{Client: request.AdminClient, Session: named, Number: number, Op: r.Op, Prove: new(true)}
-	session := identity.Signed(c.Config.ClusterID, named, r.Op)
+	session := request.SignedSession(c.Config.ClusterID, named, r.Op)
 
 	switch way {
 	case "keyed":

@@ -11,7 +11,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -22,7 +21,7 @@ import (
 
 var _ interface {
 	gateway.Backend
-	backend.Replica
+	gateway.Replica
 } = served{}
 
 // served is the replica as the gateway sees it.
@@ -160,7 +159,7 @@ func (r *Replica) connected() int {
 
 // Submit queues a client's group for the core, unless the replica's state is in doubt or disk space is short.
 func (b served) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
-	if backend.Refuses(b.checkDisks(), &g) || b.withheld() != nil {
+	if gateway.RefusesGroup(b.checkDisks(), &g) || b.withheld() != nil {
 		b.events.refuse(consensus.NotReady)
 		return consensus.NotReady
 	}
@@ -356,7 +355,7 @@ func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engi
 // operator needs in order to diagnose a halted replica.
 func inspectExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	done := make(chan T, 1)
-	if !x.askFor(x.Self, backend.Caller(ctx), 0, func() { done <- f(x.Engine) }) {
+	if !x.askFor(x.Self, gateway.Caller(ctx), 0, func() { done <- f(x.Engine) }) {
 		return answer, errStopping
 	}
 	return await(ctx, x.r, done)

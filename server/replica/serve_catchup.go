@@ -8,10 +8,10 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // Answers such as "this key is unknown" and "this request was not executed" can be trusted only if they come from a
@@ -37,7 +37,7 @@ func (b served) CatchUp(ctx context.Context) error {
 	for {
 		reached := make(chan bool, 1)
 		read := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
-		read.Owner = backend.Caller(ctx)
+		read.Owner = gateway.Caller(ctx)
 		if !b.exec.askFor(b.o.Index, read.Owner, readCost, func() { b.exec.Read(read) }) {
 			return errors.New("too many queries are waiting")
 		}

@@ -4,12 +4,12 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
 
 // draftDated completes the draft of a dated receipt. It runs on the executor.
-func (b served) draftDated(draft *backend.Draft, question *message.FetchSignature) error {
+func (b served) draftDated(draft *gateway.Draft, question *message.FetchSignature) error {
 	engine := b.exec.Engine
 	batch := max(question.Batch, 1) // There is no batch 0.
 	r, result, err := engine.ReceiptIn(batch, string(question.Op), question.Number)

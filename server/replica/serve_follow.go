@@ -11,9 +11,9 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
-	"github.com/pbft-go/pbft/internal/replica/watchlist"
+	"github.com/pbft-go/pbft/internal/replica/search"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // A follower is a client that follows a feed. The replica keeps nothing for a follower but its position. The follower's
@@ -29,8 +29,8 @@ const (
 // feeds holds the state that a replica's followers share. The zero value is ready for use.
 type feeds struct {
 	audience audience
-	topics   watchlist.List
-	keys     watchlist.List
+	topics   search.Watchlist
+	keys     search.Watchlist
 
 	mu    sync.Mutex
 	head  uint64        // head is the last batch that has been executed. Only the executor changes it.
@@ -144,7 +144,7 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 
 // Select is like Follow for a part of a feed.
 func (b served) Select(ctx context.Context, s feed.Selection, from feed.Position, send func(*feed.Page) error) error {
-	name := backend.Caller(ctx)
+	name := gateway.Caller(ctx)
 	audience := &b.exec.feeds.audience
 	audience.add(name, 1)
 	defer audience.add(name, -1)
@@ -197,7 +197,7 @@ func (b served) page(ctx context.Context, wanted pageName, head uint64, turn tim
 		return &sharedPage{page: page, asked: time.Now(), last: true}, nil
 	}
 
-	p := b.exec.sharePage(backend.Caller(ctx), wanted, turn)
+	p := b.exec.sharePage(gateway.Caller(ctx), wanted, turn)
 	if p == nil {
 		return nil, errStopping
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -21,7 +21,7 @@ var errNothingToList = status.Error(codes.FailedPrecondition, "this replica cann
 	"because they are too large or have left its history: send each request alone, as docs/internals/answers.md describes")
 
 // draftGroup completes the draft of the answer for a group, which batch q.Batch has executed. It runs on the executor.
-func (b served) draftGroup(d *backend.Draft, q *message.FetchSignature) error {
+func (b served) draftGroup(d *gateway.Draft, q *message.FetchSignature) error {
 	query, err := signedanswer.ParseGroupQuery(q.Op)
 	if err != nil {
 		return err

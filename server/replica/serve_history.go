@@ -8,9 +8,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 )
 
 const (
@@ -54,7 +54,7 @@ func (b served) serveHistory(ctx context.Context, caller string, span *archive.R
 
 // scanHistory passes about partBytes of the records at the start of rest to use, and advances rest beyond them.
 func (b served) scanHistory(
-	ctx context.Context, caller backend.Reader, rest *archive.Range, bodies bool, use func(*archive.Record),
+	ctx context.Context, caller gateway.HistoryReader, rest *archive.Range, bodies bool, use func(*archive.Record),
 ) error {
 	type answer struct {
 		records []*archive.Record
@@ -98,9 +98,9 @@ func (b served) scanHistory(
 // weight estimates the number of bytes that a record takes in memory.
 func weight(r *archive.Record) int { return 256 + r.Size() }
 
-// ReadHistory implements backend.Archive.
+// ReadHistory implements gateway.Archive.
 func (b served) ReadHistory(
-	ctx context.Context, caller backend.Reader, first, last uint64, send func([]byte) error,
+	ctx context.Context, caller gateway.HistoryReader, first, last uint64, send func([]byte) error,
 ) error {
 	rest := archive.Range{First: first, Last: last}
 	return b.serveHistory(ctx, caller.Name, &rest, func() error {
@@ -122,9 +122,9 @@ func (b served) ReadHistory(
 	})
 }
 
-// AttestHistory implements backend.Archive.
+// AttestHistory implements gateway.Archive.
 func (b served) AttestHistory(
-	ctx context.Context, caller backend.Reader, first, last uint64, state crypto.Digest,
+	ctx context.Context, caller gateway.HistoryReader, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {
 	rest := archive.Range{First: first, Last: last}
 	attestation := archive.Attestation{Replica: b.o.Index, Range: rest}

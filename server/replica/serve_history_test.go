@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/history/archive"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // withHistory calls f on a fake clock, with a replica that has executed one batch.
@@ -35,7 +35,7 @@ func TestEachReaderOfTheHistoryGetsOneSlot(t *testing.T) {
 		served := make(chan int, 2*maxHistoryReaders+2)
 		for call := range cap(served) {
 			go func() {
-				_ = b.ReadHistory(ctx, backend.Reader{Name: strconv.Itoa(call / 2)}, 1, 1, func([]byte) error {
+				_ = b.ReadHistory(ctx, gateway.HistoryReader{Name: strconv.Itoa(call / 2)}, 1, 1, func([]byte) error {
 					served <- call
 					<-ctx.Done()
 					return ctx.Err()
@@ -56,7 +56,7 @@ func TestAllReadersOfTheHistoryShareAFifthOfTheTime(t *testing.T) {
 		for caller := range 11 {
 			all.Go(func() {
 				rest, use := archive.Range{First: 1, Last: 1}, func(*archive.Record) { time.Sleep(time.Second) }
-				reader := backend.Reader{Name: strconv.Itoa(caller)}
+				reader := gateway.HistoryReader{Name: strconv.Itoa(caller)}
 				if err := b.scanHistory(t.Context(), reader, &rest, true, use); err != nil {
 					t.Error(err)
 				}
@@ -79,8 +79,8 @@ func TestReadingTheHistoryDoesNotRestWithTheCallersOtherReads(t *testing.T) {
 			b.exec.askFor(0, "neighbour", 0, func() {})
 		})
 		synctest.Wait()
-		ctx, began := backend.WithCaller(t.Context(), "proxy"), time.Now()
-		err := b.ReadHistory(ctx, backend.Reader{Name: "key"}, 1, 1, func([]byte) error { return nil })
+		ctx, began := gateway.WithCaller(t.Context(), "proxy"), time.Now()
+		err := b.ReadHistory(ctx, gateway.HistoryReader{Name: "key"}, 1, 1, func([]byte) error { return nil })
 		if waited := time.Since(began); err != nil || waited > 0 {
 			t.Errorf("the call returned %v after %v, want it not to rest with the name's reads", err, waited)
 		}

@@ -11,9 +11,9 @@ import (
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
-	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
+	"github.com/pbft-go/pbft/internal/replica/search"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -23,7 +23,7 @@ const outcomeSearch = 2 * time.Second
 
 // draftOutcome completes the draft for SUBJECT_OUTCOME, and passes it to done. It runs on the executor, but searches
 // the history in the background.
-func (b served) draftOutcome(asker int, d *backend.Draft, q *message.FetchSignature, done func(*backend.Draft)) {
+func (b served) draftOutcome(asker int, d *gateway.Draft, q *message.FetchSignature, done func(*gateway.Draft)) {
 	engine := b.exec.Engine
 	query := signedanswer.ParseOutcomeQuery(q.Op)
 	low, next := engine.ClientInfo(query.Client)
@@ -50,7 +50,7 @@ func (b served) draftOutcome(asker int, d *backend.Draft, q *message.FetchSignat
 }
 
 // searchOutcome completes the draft for a number that was closed by batch d.N, so that no later batch matters.
-func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSignature) error {
+func (b served) searchOutcome(asker int, d *gateway.Draft, q *message.FetchSignature) error {
 	ctx, cancel := context.WithTimeout(context.Background(), outcomeSearch)
 	defer cancel()
 
@@ -60,7 +60,7 @@ func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSigna
 		return fmt.Errorf("it has not finished reading its audit trail: %w", err)
 	}
 
-	found, err := b.exec.finder.Search(ctx, b.searcherName(asker, q), receiptsearch.Query{
+	found, err := b.exec.finder.Search(ctx, b.searcherName(asker, q), search.ReceiptQuery{
 		Client: query.Client,
 		Number: query.Number,
 		In:     archive.Span(min(since, d.N)+1, d.N),

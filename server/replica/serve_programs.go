@@ -24,7 +24,7 @@ func (r *Replica) connectRunner(sm statemachine.StateMachine) error {
 	return rules.CheckProgramSettings(r.cfg.RulesVersion, r.cfg.Signed(), r.cfg.MaxBatch)
 }
 
-// Program implements backend.ProgramFinder.
+// Program implements gateway.ProgramFinder.
 func (b served) Program(ctx context.Context, digest *crypto.Digest) (*pbftv1.GetProgramResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.GetProgramResponse {
 		selected := e.Program().Digest

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -71,7 +71,7 @@ func bulkLane(owner string) string {
 
 // inBulk returns a context whose queries use the lane for its caller's bulk reads.
 func inBulk(ctx context.Context) context.Context {
-	return backend.WithCaller(ctx, bulkLane(backend.Caller(ctx)))
+	return gateway.WithCaller(ctx, bulkLane(gateway.Caller(ctx)))
 }
 
 // resumeRead continues a read whose batch has just been executed. Unless its lane is heavy, the read runs before the

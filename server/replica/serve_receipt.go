@@ -11,7 +11,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
+	"github.com/pbft-go/pbft/internal/replica/search"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -23,7 +23,7 @@ type unsignedReceipt struct {
 }
 
 // useHistory gives the finder access to the engine.
-func (x *executor) useHistory(f func(receiptsearch.History)) error {
+func (x *executor) useHistory(f func(search.History)) error {
 	_, err := askExecutor(context.Background(), x, func(e *execution.Engine) bool {
 		f(e)
 		return true

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // Rehearse returns what the administrative operation op, signed by signer, would do if it were executed now.
@@ -16,9 +16,9 @@ func (b served) Rehearse(ctx context.Context, op *request.ConfigOp, signer reque
 	})
 }
 
-var _ backend.UpgradeTrier = served{}
+var _ gateway.UpgradeTrier = served{}
 
-// TryUpgrade implements backend.UpgradeTrier.
+// TryUpgrade implements gateway.UpgradeTrier.
 func (b served) TryUpgrade(ctx context.Context, p *request.Program) (failure string, tried bool, err error) {
 	app, ok := b.runner.(execution.Trier)
 	if !ok {

@@ -8,36 +8,36 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
-	"github.com/pbft-go/pbft/internal/replica/backend"
-	"github.com/pbft-go/pbft/internal/replica/watchlist"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/search"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
 
 // This file serves the followers of a prefix, for whom the replica skips the batches in which it has been quiet
 // (docs/internals/mirror.md).
 
-var _ backend.Selector = served{}
+var _ gateway.Selector = served{}
 
 // watched returns the prefixes that are watched in a feed that can be filtered.
-func (f *feeds) watched(kind feed.Kind) *watchlist.List {
+func (f *feeds) watched(kind feed.Kind) *search.Watchlist {
 	if kind == feed.Events {
 		return &f.topics
 	}
 	return &f.keys
 }
 
-// RunsKV implements backend.Selector.
+// RunsKV implements gateway.Selector.
 func (b served) RunsKV() bool { return b.exec.Engine.RunsKV() }
 
-// Shorten implements backend.Selector.
+// Shorten implements gateway.Selector.
 func (b served) Shorten(s feed.Selection) { b.exec.feeds.watched(s.Kind).Restart(s.Prefix) }
 
-// AwaitEntry implements backend.Selector.
+// AwaitEntry implements gateway.Selector.
 func (b served) AwaitEntry(ctx context.Context, s feed.Selection, from feed.Position) {
 	list := b.exec.feeds.watched(s.Kind)
-	list.Watch(request.NameOf(backend.Caller(ctx)), s.Prefix)
+	list.Watch(request.NameOf(gateway.Caller(ctx)), s.Prefix)
 
 	for {
 		var news <-chan struct{}
@@ -71,14 +71,14 @@ func (b served) watchForPeer(peer int, q *message.FetchSignature) {
 	}
 }
 
-// LastRollback implements backend.Selector.
-func (b served) LastRollback(ctx context.Context) (rollback.Record, error) {
+// LastRollback implements gateway.Selector.
+func (b served) LastRollback(ctx context.Context) (rules.Rollback, error) {
 	return askExecutor(inBulk(ctx), b.exec, (*execution.Engine).LastRollback)
 }
 
-// PageEnd implements backend.Selector.
+// PageEnd implements gateway.Selector.
 func (b served) PageEnd(ctx context.Context, s feed.Selection, from feed.Position) (feed.Position, error) {
-	wanted := nameOfPage(backend.Caller(ctx), s, from)
+	wanted := nameOfPage(gateway.Caller(ctx), s, from)
 	return askExecutor(inBulk(ctx), b.exec, func(e *execution.Engine) feed.Position {
 		page, _ := b.exec.longPage(wanted, e.LastExecuted())
 		return page.Next

@@ -19,7 +19,7 @@ const (
 	countBurst = 10 * time.Second
 )
 
-// Spaces implements backend.SpaceLister.
+// Spaces implements gateway.SpaceLister.
 func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
 		out := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}

@@ -13,9 +13,9 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -121,7 +121,7 @@ var errManySearches = status.Errorf(codes.ResourceExhausted, "a replica runs at 
 
 // draftWrites completes the draft for SUBJECT_WRITES, and passes it to done. It runs on the executor, but searches the
 // history in the background.
-func (b served) draftWrites(asker int, d *backend.Draft, q *message.FetchSignature, done func(*backend.Draft)) {
+func (b served) draftWrites(asker int, d *gateway.Draft, q *message.FetchSignature, done func(*gateway.Draft)) {
 	search, result, err := b.beginSearch(q.Op)
 	if search == nil {
 		d.Err = err

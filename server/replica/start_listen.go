@@ -14,8 +14,8 @@ import (
 	"syscall"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/base/platform"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
@@ -68,7 +68,7 @@ func (r *Replica) listen() error {
 
 	for {
 		err := r.openPorts(node)
-		if !late.IsAddress(err) || r.o.Await == nil || !r.o.Await(err) {
+		if !wait.IsLateAddress(err) || r.o.Await == nil || !r.o.Await(err) {
 			return err
 		}
 	}
@@ -101,7 +101,7 @@ func (r *Replica) openPorts(node config.Node) error {
 
 // hint returns advice about a port that could not be opened. taken is the advice for a port that is in use.
 func hint(err error, taken string) string {
-	if late.IsAddress(err) {
+	if wait.IsLateAddress(err) {
 		return " (the configured host is not an address of this machine: " +
 			"unless the address is only late, check the replica's index; " +
 			"in a container or behind address translation, set listen: 0.0.0.0)"
@@ -182,7 +182,7 @@ func listenOn(
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
 
 		ln, err := open("tcp", addr)
-		absent := late.IsAddress(err) || platform.IsErrno(err, syscall.EAFNOSUPPORT)
+		absent := wait.IsLateAddress(err) || platform.IsErrno(err, syscall.EAFNOSUPPORT)
 		switch {
 		case err == nil:
 			all = append(all, ln)

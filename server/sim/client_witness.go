@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/internal/client/grievance"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 )
@@ -13,7 +13,7 @@ const checkEvery = 2 * tick
 
 // witnessing is what a client holds against the primary of one view.
 type witnessing struct {
-	grievance.Grievance
+	replies.Grievance
 	view  uint64
 	since int64 // since is when the client noticed that view.
 }
@@ -35,7 +35,7 @@ func (c *client) checkPace() {
 	}
 
 	roundTrip := 2 * w.plan.Net.Delay
-	check := grievance.Check{
+	check := replies.GrievanceCheck{
 		Now:       duration(w.now),
 		Interval:  duration(checkEvery),
 		Patience:  max(duration(w.plan.Retry), duration(4*roundTrip), time.Second),

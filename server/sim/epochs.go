@@ -5,7 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/dissentwatch"
+	"github.com/pbft-go/pbft/internal/replica/monitor"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -70,7 +70,7 @@ func (h loopEnv) BeginEpoch(m *message.EpochStart) {
 	}
 	h.w.check.beganEpoch(h.host, m)
 	h.exec.Members = h.core.Info().Members
-	h.detector = dissentwatch.New(h.core, h.blame)
+	h.detector = monitor.NewDissentDetector(h.core, h.blame)
 	h.addProof(m)
 	h.storeProofs()
 	h.enterMembers(m)

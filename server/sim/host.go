@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
-	"github.com/pbft-go/pbft/internal/replica/dissentwatch"
+	"github.com/pbft-go/pbft/internal/replica/monitor"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -76,7 +76,7 @@ type process struct {
 	iterating    bool
 	iterationDue bool // iterationDue means that the next iteration is scheduled.
 	loop         *driver.Loop
-	detector     *dissentwatch.Detector
+	detector     *monitor.DissentDetector
 	relaysFrom   []int64 // relaysFrom holds, for each peer, the time until which its relays are dropped.
 	epochToldAt  []int64 // epochToldAt holds when each peer was last told about a later epoch.
 	unlinked     uint64  // unlinked has a bit for each peer whose link the core believes to be down.
@@ -133,7 +133,7 @@ func (h *host) start(fresh bool) {
 		Cluster: clusterID,
 	}
 	h.loop = &driver.Loop{Core: h.core, Env: loopEnv{h}, Filter: h.checkInput, Stepped: h.afterStep}
-	h.detector = dissentwatch.New(h.core, h.blame)
+	h.detector = monitor.NewDissentDetector(h.core, h.blame)
 	h.auth = w.newAuth()
 	h.loadRights()
 	h.loadProofs()

@@ -12,9 +12,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/evict"
-	"github.com/pbft-go/pbft/internal/base/rawconn"
-	"github.com/pbft-go/pbft/internal/base/refusal"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 const (
@@ -33,7 +33,7 @@ const (
 type conns struct {
 	t     *Transport
 	limit int // maximum number of open connections
-	log   *refusal.Log
+	log   *oneport.RefusalLog
 
 	mu       sync.Mutex
 	open     map[string]*conn // keyed by remote address
@@ -85,14 +85,14 @@ type conn struct {
 func (s *conns) init(t *Transport, replicas int) {
 	s.t = t
 	s.limit = connsPerPeer*min(replicas, protocol.MaxReplicas) + strangerConns
-	s.log = refusal.NewLog(t.log, time.Minute)
+	s.log = oneport.NewRefusalLog(t.log, time.Minute)
 	s.open = make(map[string]*conn)
 }
 
 // add starts tracking a new connection. If the limit has been reached, it closes a connection that has no link, so that
 // strangers cannot lock a replica out by occupying every slot. It returns nil if every connection has a link.
 func (s *conns) add(c net.Conn) *conn {
-	tracked := &conn{Conn: rawconn.Quiet(c), conns: s, source: evict.Source(c.RemoteAddr())}
+	tracked := &conn{Conn: tcp.Quiet(c), conns: s, source: evict.Source(c.RemoteAddr())}
 
 	s.mu.Lock()
 	var victim *conn
@@ -123,7 +123,7 @@ func (s *conns) add(c net.Conn) *conn {
 
 // logFull logs a connection that is closed because the port is full. member is nil unless it has proven a member's key.
 func (s *conns) logFull(c net.Conn, member crypto.PublicKey) {
-	full := &refusal.LimitError{What: "connections to the peer port", Most: int64(s.limit)}
+	full := &oneport.LimitError{What: "connections to the peer port", Most: int64(s.limit)}
 	if member != nil {
 		full.Client = crypto.FormatPublicKey(member)
 	}

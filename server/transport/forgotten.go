@@ -8,21 +8,21 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/base/silence"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 )
 
 // A firewall that restarts may forget its connections, and drop their packets without telling either end. gRPC's
 // keepalive would take 15 seconds to notice, so the replica that has dialled a link watches it too. The other one gives
 // up its end when the new link arrives (see peer.hold).
 
-// silencePatience is the Patience of a silence.Check. It need not grow with the distance, because the trial does.
+// silencePatience is the Patience of a tcp.SilenceCheck. It need not grow with the distance, because the trial does.
 const silencePatience = time.Second
 
 var errForgotten = status.Error(codes.Unavailable,
 	"the connection has fallen silent although a new one works, so a firewall or NAT has probably forgotten it")
 
 // watch closes a dialled link if its connection has been forgotten. It returns once ctx has ended, if not before.
-func (l *link) watch(ctx context.Context, meter *silence.Meter) {
+func (l *link) watch(ctx context.Context, meter *tcp.SilenceMeter) {
 	// With the default settings, even an idle peer sends its Status often enough. Otherwise everything depends on the
 	// ping, which may be queued behind an upload.
 	talkative := 2*l.p.t.o.Config.SyncInterval <= silencePatience
@@ -30,7 +30,7 @@ func (l *link) watch(ctx context.Context, meter *silence.Meter) {
 
 	for ctx.Err() == nil {
 		received := meter.Received()
-		check := silence.Check{
+		check := tcp.SilenceCheck{
 			Patience: silencePatience,
 			// While the handler blocks, it may be this replica's own flow control that silences the peer.
 			Alive: func() bool { return meter.Received() != received || l.delivering.Load() > 0 },

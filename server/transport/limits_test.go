@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	grpcpeer "google.golang.org/grpc/peer"
 
-	"github.com/pbft-go/pbft/internal/testing/rawgrpc"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -47,7 +46,7 @@ func TestStrangersAreClosedAfterTenSecondsAndLoggedRarely(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			rawgrpc.New(c)
+			testport.NewRawGRPC(c)
 			strangers.Go(func() { _, _ = io.Copy(io.Discard, c) })
 		}
 		strangers.Wait()

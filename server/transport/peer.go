@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/base/silence"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -61,7 +61,7 @@ type peer struct {
 	// conn is the dialled connection, or nil. Only the redial goroutine uses it.
 	conn *grpc.ClientConn
 	// meter counts the bytes of the dialled connections.
-	meter silence.Meter
+	meter tcp.SilenceMeter
 
 	link    atomic.Pointer[link] // the link on which messages are sent, or nil
 	epoch   atomic.Uint64        // the epoch in the peer's latest hello

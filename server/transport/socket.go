@@ -6,8 +6,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/pbft-go/pbft/internal/base/rawconn"
-	"github.com/pbft-go/pbft/internal/base/silence"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 )
 
 // The two streams of a link ultimately share one queue, made up of gRPC's write buffer and the kernel's send buffer,
@@ -26,7 +25,7 @@ const (
 // credentials are the only hook through which the socket is available.
 type shortQueue struct {
 	credentials.TransportCredentials
-	meter *silence.Meter
+	meter *tcp.SilenceMeter
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
@@ -34,7 +33,7 @@ func (s shortQueue) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	limitUnsent(raw)
-	return s.TransportCredentials.ClientHandshake(ctx, authority, s.meter.Wrap(rawconn.Quiet(raw)))
+	return s.TransportCredentials.ClientHandshake(ctx, authority, s.meter.Wrap(tcp.Quiet(raw)))
 }
 
 // Clone implements credentials.TransportCredentials.

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pbft-go/pbft/internal/base/silence"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 )
 
 func TestTheKernelQueuesLittleOfADialledLink(t *testing.T) {
@@ -21,7 +21,7 @@ func TestTheKernelQueuesLittleOfADialledLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	creds := shortQueue{insecure.NewCredentials(), new(silence.Meter)}
+	creds := shortQueue{insecure.NewCredentials(), new(tcp.SilenceMeter)}
 	if _, _, err := creds.Clone().ClientHandshake(t.Context(), "", c); err != nil {
 		t.Fatal(err)
 	}

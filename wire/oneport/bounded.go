@@ -1,16 +1,12 @@
 package oneport
 
-import (
-	"net"
-
-	"github.com/pbft-go/pbft/internal/base/refusal"
-)
+import "net"
 
 // maxHandshake is the number of bytes that a client may send during its handshake. Without this limit, crypto/tls would
 // accept 256 KiB of certificates from anybody, parse them, and keep them for as long as the connection lasts.
 const maxHandshake = 32 << 10
 
-var errLongHandshake = &refusal.LimitError{What: "bytes in a TLS handshake", Most: maxHandshake}
+var errLongHandshake = &LimitError{What: "bytes in a TLS handshake", Most: maxHandshake}
 
 // boundHandshake wraps secure so that the handshake can read at most maxHandshake bytes.
 func boundHandshake(secure func(net.Conn) (net.Conn, error)) func(net.Conn) (net.Conn, error) {

@@ -12,8 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/rawconn"
-	"github.com/pbft-go/pbft/internal/base/refusal"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
@@ -89,7 +88,7 @@ func New(ln net.Listener, o Options) *Mux {
 		open:     open{max: o.MaxOpen, conns: make(map[*conn]struct{}), owners: make(map[string]int)},
 		closed:   closed,
 	}
-	if l, ok := ln.(*refusal.Listener); ok {
+	if l, ok := ln.(*RefusalListener); ok {
 		m.report = l.Refused
 		m.waiting.report = l.Refused
 		m.open.report = l.Refused
@@ -126,7 +125,7 @@ func (m *Mux) Serve() error {
 		switch {
 		case err == nil:
 			retry.Reset()
-			c = rawconn.Quiet(c)
+			c = tcp.Quiet(c)
 			e := m.waiting.add(c)
 			if e == nil {
 				c.Close()
@@ -202,7 +201,7 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	}
 
 	if err := checkPlaintext(first); err != nil && m.options.Secure == nil {
-		m.report.refused(raw, refusal.Protocol, err) // The HTTP server's answer tells the caller of its mistake.
+		m.report.refused(raw, RefusedProtocol, err) // The HTTP server's answer tells the caller of its mistake.
 	}
 
 	to := m.http

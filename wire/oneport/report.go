@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"github.com/pbft-go/pbft/internal/base/platform"
-	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 var (
@@ -28,10 +27,10 @@ func checkPlaintext(first []byte) error {
 	return nil
 }
 
-// A reporter is told of refused connections. It is nil unless the listener is a *refusal.Listener.
-type reporter func(from net.Addr, reason refusal.Reason, err error)
+// A reporter is told of refused connections. It is nil unless the listener is a *RefusalListener.
+type reporter func(from net.Addr, reason Refusal, err error)
 
-func (r reporter) refused(c net.Conn, reason refusal.Reason, err error) {
+func (r reporter) refused(c net.Conn, reason Refusal, err error) {
 	if r != nil {
 		r(c.RemoteAddr(), reason, err)
 	}
@@ -39,7 +38,7 @@ func (r reporter) refused(c net.Conn, reason refusal.Reason, err error) {
 
 // exceeded reports a connection that was closed for a limit on what. client is empty unless it has an owner.
 func (r reporter) exceeded(c net.Conn, what string, most int, client string) {
-	r.refused(c, refusal.Limit, &refusal.LimitError{What: what, Most: int64(most), Client: client})
+	r.refused(c, RefusedLimit, &LimitError{What: what, Most: int64(most), Client: client})
 }
 
 // handshakeEnded reports a failed handshake. A caller that just hangs up, as load balancers do, has not been refused.
@@ -47,8 +46,8 @@ func (r reporter) handshakeEnded(c net.Conn, err error) {
 	switch {
 	case err == nil, errors.Is(err, io.EOF), platform.IsErrno(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		r.refused(c, refusal.Certificate, err)
+		r.refused(c, RefusedCertificate, err)
 	default:
-		r.refused(c, refusal.Handshake, err)
+		r.refused(c, RefusedHandshake, err)
 	}
 }

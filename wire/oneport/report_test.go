@@ -5,8 +5,6 @@ import (
 	"io"
 	"net"
 	"testing"
-
-	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 func TestVersion2OfThePROXYProtocolIsReported(t *testing.T) {
@@ -16,8 +14,8 @@ func TestVersion2OfThePROXYProtocolIsReported(t *testing.T) {
 	for name, o := range map[string]Options{"plaintext": {}, "TLS": {Secure: noHandshake}} {
 		var reported []error
 		m := listen(t, o)
-		m.report = func(_ net.Addr, reason refusal.Reason, err error) {
-			if reason == refusal.Protocol {
+		m.report = func(_ net.Addr, reason Refusal, err error) {
+			if reason == RefusedProtocol {
 				reported = append(reported, err)
 			}
 		}

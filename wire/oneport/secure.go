@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // tlsFirstByte is the first byte of a TLS connection (RFC 8446, section 5.1). HTTP and gRPC never start with it.
@@ -37,7 +36,7 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 		return c, err
 	}
 
-	m.report.refused(raw, refusal.Protocol, cmp.Or(checkPlaintext(first), errPlaintext))
+	m.report.refused(raw, RefusedProtocol, cmp.Or(checkPlaintext(first), errPlaintext))
 	answer := []byte(useHTTPS)
 	if bytes.Equal(first, preface) {
 		var err error

@@ -1,5 +1,5 @@
-// Package escape makes arbitrary text safe to show on a terminal, or to paste into a shell. It also shortens
-// texts and joins words for messages.
+// Package escape makes arbitrary text safe to show on a terminal, or to paste into a shell, and keeps secrets out of
+// it. It also shortens texts and joins words for messages.
 package escape
 
 import (

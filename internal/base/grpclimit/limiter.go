@@ -25,7 +25,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
-	"github.com/pbft-go/pbft/internal/base/refusal"
+	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 // Limits bound what a set of connections may hold together.
@@ -92,7 +92,7 @@ func (p *pool) init(whose string, l Limits) {
 type Limiter struct {
 	clients, strangers pool
 	buffered           bool
-	log                *refusal.Log
+	log                *oneport.RefusalLog
 
 	mu    sync.Mutex // mu guards conns. It is locked before the mutex of any connection.
 	conns map[*Conn]struct{}
@@ -100,7 +100,7 @@ type Limiter struct {
 
 // New returns a Limiter without connections.
 func New(o Options) *Limiter {
-	l := &Limiter{buffered: o.Buffered, log: refusal.NewLog(o.Logger, time.Minute), conns: map[*Conn]struct{}{}}
+	l := &Limiter{buffered: o.Buffered, log: oneport.NewRefusalLog(o.Logger, time.Minute), conns: map[*Conn]struct{}{}}
 	l.clients.init("clients", o.Clients)
 	l.strangers.init("strangers", o.Strangers)
 	return l
@@ -166,7 +166,7 @@ func (l *Limiter) evict(c *Conn, r *resource) {
 	client := c.owner.Name
 	c.mu.Unlock()
 
-	l.log.Closed(c.Conn.RemoteAddr(), &refusal.LimitError{What: r.name, Most: r.most, Client: client})
+	l.log.Closed(c.Conn.RemoteAddr(), &oneport.LimitError{What: r.name, Most: r.most, Client: client})
 	_ = c.Conn.Close()
 }
 

@@ -1,4 +1,5 @@
-// Package ingress lets a proxy's port serve what an ingress such as Caddy or Traefik sends to it.
+// Package ingress lets a proxy's port serve what an ingress such as Caddy or Traefik sends to it, and sends its callers
+// elsewhere while the proxy is cut off.
 //
 // Package oneport gives every connection either to the gRPC server or to the HTTP server, by its version of HTTP. That
 // suits ordinary callers, but an ingress chooses the version for the whole backend. Over HTTP/2, it mixes gRPC with

@@ -1,5 +1,5 @@
 // Package wait provides the ways in which goroutines wait: pauses, retries and periodic work that end with a context,
-// and wake-up calls.
+// wake-up calls, tasks that run side by side, and patience with what a host provides late.
 package wait
 
 import (

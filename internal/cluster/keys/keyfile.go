@@ -27,8 +27,8 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/files"
-	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 const (
@@ -69,13 +69,13 @@ func ReadKey(name string) (ed25519.PrivateKey, error) {
 
 // readSecret reads a file, and refuses it if it holds only a public key, or if other users have access to it.
 func readSecret(name string) ([]byte, error) {
-	if err := redact.CheckPath(name); err != nil {
+	if err := escape.CheckPath(name); err != nil {
 		return nil, fmt.Errorf("key file: %w", err)
 	}
 
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, fmt.Errorf("key file: %w", redact.Error(err))
+		return nil, fmt.Errorf("key file: %w", escape.RedactError(err))
 	}
 	defer func() { _ = f.Close() }()
 	info, err := f.Stat()
@@ -166,7 +166,7 @@ func pemOfKey(key ed25519.PrivateKey) ([]byte, error) {
 // WriteNew writes text to a file that must not exist yet, and syncs it. The file must survive a power failure, because
 // something derived from it, such as a public key, may already be in use elsewhere.
 func WriteNew(name string, text []byte, mode os.FileMode) error {
-	if err := redact.CheckPath(name); err != nil {
+	if err := escape.CheckPath(name); err != nil {
 		return err
 	}
 	return files.Create(name, mode, files.Bytes(text))

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/files"
-	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // A Block is the text between a BEGIN line and its END line, as in PEM.
@@ -169,7 +169,7 @@ const maxPEM = 1 << 20
 
 // readPEM returns the blocks of a file in the strict form that crypto/tls needs.
 func readPEM(name string) ([]byte, error) {
-	if err := redact.CheckPath(name); err != nil {
+	if err := escape.CheckPath(name); err != nil {
 		return nil, err
 	}
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
-	"github.com/pbft-go/pbft/internal/base/refusal"
+	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 const (
@@ -54,7 +54,7 @@ func (s *sources) wait(ctx context.Context, from net.Addr) error {
 			return nil
 		}
 	}
-	return &refusal.LimitError{What: "TLS handshakes per second from one address", Most: int64(time.Second / tokenTime())}
+	return &oneport.LimitError{What: "TLS handshakes per second from one address", Most: int64(time.Second / tokenTime())}
 }
 
 // join adds a handshake to the queue of a source. It returns nil if there is no room.

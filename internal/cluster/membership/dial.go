@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/dialing"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
@@ -133,7 +133,7 @@ func (d Dialer) dialAnybody(addrs []string) (*Link, error) {
 func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	ch := &channel{resolver: manual.NewBuilderWithScheme("replica")}
 	ch.resolve(addrs)
-	options := slices.Concat(noticeTooOld(), d.Options, dialing.InTurn(), ch.watchdog.options())
+	options := slices.Concat(noticeTooOld(), d.Options, tcp.DialInTurn(), ch.watchdog.options())
 	options = append(options, grpc.WithChainUnaryInterceptor(decodeCarefully))
 	transport := insecure.NewCredentials()
 	if secure != nil {

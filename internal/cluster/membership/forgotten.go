@@ -11,10 +11,10 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/base/silence"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 )
 
-// silencePatience is the Patience of a silence.Check. It is longer than between replicas, because the trials of a whole
+// silencePatience is the Patience of a tcp.SilenceCheck. It is longer than between replicas, because the trials of a whole
 // crowd of clients would add to the load of a replica that is merely starved.
 const silencePatience = 1500 * time.Millisecond
 
@@ -76,7 +76,7 @@ func (w *watchdog) run() {
 	ch := w.channel
 	for {
 		received := w.receivedAtSend.Load()
-		check := silence.Check{
+		check := tcp.SilenceCheck{
 			Patience: silencePatience,
 			Alive:    func() bool { return !w.isSilentSince(received) },
 			Ping:     func(ctx context.Context) { ch.answers(ctx) },

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/pbft-go/pbft/internal/base/rawconn"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
@@ -23,7 +23,7 @@ func (m measuring) ClientHandshake(
 ) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
-	counted := m.channel.meter.Wrap(rawconn.Quiet(raw))
+	counted := m.channel.meter.Wrap(tcp.Quiet(raw))
 	// For any other server name, a replica may present the certificate that it keeps for browsers.
 	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, keys.ServerName, counted)
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver/manual"
 
-	"github.com/pbft-go/pbft/internal/base/silence"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 )
 
 // A Pool lets the parts of a program share their connections to the replicas, because each new connection costs
@@ -32,7 +32,7 @@ type channel struct {
 	handshake atomic.Int64 // handshake is the duration of the last TLS handshake, in nanoseconds.
 	hop       atomic.Int64 // hop is the kernel's round-trip estimate for the last connection, in nanoseconds.
 	reached   atomic.Value // reached is the address of the last handshake that succeeded, without its zone.
-	meter     silence.Meter
+	meter     tcp.SilenceMeter
 	watchdog  watchdog
 	addrs     atomic.Pointer[[]string] // addrs holds the addresses that the resolver was last given.
 

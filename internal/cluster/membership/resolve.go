@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dialing"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 )
 
@@ -204,7 +204,7 @@ func (s *search) askAll(ctx context.Context) {
 		}
 
 		s.wg.Go(func() {
-			if !dialing.Pause(ctx, src.conn, pause) {
+			if !tcp.DialPause(ctx, src.conn, pause) {
 				return
 			}
 

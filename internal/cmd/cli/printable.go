@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
 // IsTerminal reports whether w writes to a terminal.
@@ -37,7 +36,7 @@ func ForOutput(w io.Writer, result []byte) []byte {
 // Notef writes a warning or remark to w as exactly one line, which begins with the program's name.
 // The arguments may be untrusted.
 func (n Names) Notef(w io.Writer, format string, args ...any) {
-	fmt.Fprintf(w, "%s: %s\n", n.Short, escape.Printable(redact.Text(fmt.Sprintf(format, args...))))
+	fmt.Fprintf(w, "%s: %s\n", n.Short, escape.Printable(escape.Redact(fmt.Sprintf(format, args...))))
 }
 
 // errorLines returns the printable lines of an error. Our own errors use line breaks to separate causes and advice. The
@@ -52,7 +51,7 @@ func errorLines(err error) []string {
 		text = strings.ReplaceAll(text, message, escape.Printable(message))
 	}
 	var lines []string
-	for line := range strings.Lines(redact.Text(text)) {
+	for line := range strings.Lines(escape.Redact(text)) {
 		lines = append(lines, escape.Printable(strings.TrimSuffix(line, "\n")))
 	}
 	return lines

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pbft-go/pbft/internal/base/redact"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // These match the placeholders with which the help describes a flag's value.
@@ -34,7 +34,7 @@ func refuseSecrets(cmd *cobra.Command, args []string) (err error) {
 		if i >= len(args) || !pathValue.MatchString(placeholder) {
 			break
 		}
-		if err := redact.CheckPath(args[i]); err != nil {
+		if err := escape.CheckPath(args[i]); err != nil {
 			return Misused(err)
 		}
 	}
@@ -45,7 +45,7 @@ func refuseSecrets(cmd *cobra.Command, args []string) (err error) {
 // or the environment variable from which the value comes.
 func RefuseSecret(source string, flag *pflag.Flag, value string) error {
 	placeholder, _ := pflag.UnquoteUsage(flag)
-	if err := redact.CheckPath(value); err != nil && pathValue.MatchString(placeholder) {
+	if err := escape.CheckPath(value); err != nil && pathValue.MatchString(placeholder) {
 		return Misused(fmt.Errorf("%s: %w", source, err))
 	}
 	if !addressValue.MatchString(placeholder) {

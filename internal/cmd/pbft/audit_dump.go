@@ -11,7 +11,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/dump"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/wire"
@@ -96,13 +95,13 @@ type dumper struct {
 // printHistory prints the history that the given replicas vouch for.
 func (p *program) printHistory(ctx context.Context, c *cluster, voters quorum.Voters) error {
 	d := &dumper{p: p, c: c, out: bufio.NewWriterSize(p.stdout, 64<<10)}
-	reader := dump.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
+	reader := clusterview.DumpReader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
 	report, err := reader.Read(ctx, 1)
 	for i := range report.Liars.All() {
 		p.names.Notef(p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
 			i, c.addrs[i])
 	}
-	if err != nil && !errors.Is(err, dump.ErrCutShort) {
+	if err != nil && !errors.Is(err, clusterview.ErrDumpCutShort) {
 		return err
 	}
 
@@ -145,7 +144,7 @@ func (d *dumper) printBatch(requests []*pbftv1.DumpEntry) error {
 	return nil
 }
 
-func (d *dumper) noteGap(gap dump.Gap) error {
+func (d *dumper) noteGap(gap clusterview.DumpGap) error {
 	d.pointTo(gap.Holders)
 	d.p.names.Notef(d.p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
 	return nil
@@ -160,7 +159,7 @@ func (d *dumper) pointTo(claimants quorum.Set) {
 }
 
 // cutShort returns the error for a dump that may lack the batches from report.Next on.
-func (d *dumper) cutShort(report *dump.Report) error {
+func (d *dumper) cutShort(report *clusterview.DumpReport) error {
 	var errs []error
 	var denials quorum.Tally[string]
 	var reasons quorum.Reasons

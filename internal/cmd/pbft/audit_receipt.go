@@ -15,7 +15,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -80,10 +79,10 @@ func (c *cluster) requestID(args []string) (client string, number uint64, err er
 		return client, number, nil
 	}
 
-	if identity.IsChosenBy(c.name, client) {
-		client = identity.InCluster(c.name, client)
+	if request.IsChosenBy(c.name, client) {
+		client = request.InCluster(c.name, client)
 	}
-	if err := identity.CheckInCluster(client); err != nil {
+	if err := request.CheckInCluster(client); err != nil {
 		return "", 0, cli.Misused(fmt.Errorf("client %w", err))
 	}
 	return client, number, nil
@@ -96,7 +95,7 @@ func (c *cluster) checkUnfound(ctx context.Context, client string, number uint64
 		return cli.Misused(err)
 	}
 
-	other := identity.InCluster(c.name, client)
+	other := request.InCluster(c.name, client)
 	if c.key == nil || c.isAdmin() || request.NameOf(client) == c.name || request.CheckClient(other) != nil {
 		return nil
 	}
@@ -107,7 +106,7 @@ func (c *cluster) checkUnfound(ctx context.Context, client string, number uint64
 	}
 	switch o, err := s.Outcome(ctx, number); {
 	case o.Executed, errors.Is(err, pbftclient.ErrExpired):
-		return cli.Misused(fmt.Errorf("client %w", identity.OtherForm(client, other, number)))
+		return cli.Misused(fmt.Errorf("client %w", request.OtherForm(client, other, number)))
 	case errors.As(err, new(*pbftclient.RefusedError)): // This key cannot have written under that id.
 		return nil
 	default:

@@ -16,7 +16,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
@@ -39,7 +38,7 @@ func TestTheWrongFormOfAnIDIsRefusedWithTheRightOne(t *testing.T) {
 				w.wantOtherForms(t, "~1", "web/~1")
 
 				w.wants(t, exitOK, "OK", "--key", w.key, "submit", "--client", "web", "--number", "5", "put z 1")
-				wantAll(t, w.outcomeAtProxy("web"), fmt.Sprintf(`use \"%s\"`, identity.ProxyStem("web")))
+				wantAll(t, w.outcomeAtProxy("web"), fmt.Sprintf(`use \"%s\"`, request.ProxyStem("web")))
 
 				wantAll(t, w.get("/v1/clients/77/receipts/5"), "/v1/prove")
 

@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -105,7 +105,7 @@ func writeThroughProxy(t *testing.T, ids string) proxiedWrite {
 	response := w.post(t, "/request", `{"data":"put bid 5"}`)
 	id := regexp.MustCompile(`"id":\[(\d+),(\d+)`).FindStringSubmatch(response)
 	w.given = id[1]
-	w.inCluster = identity.InCluster("web", w.given)
+	w.inCluster = request.InCluster("web", w.given)
 	w.number = sure(strconv.ParseUint(id[2], 10, 64))
 	return w
 }
@@ -150,7 +150,7 @@ func (w proxiedWrite) askTheProxy(t *testing.T) {
 		wantAll(t, w.prove(t, q), "400 {", fmt.Sprintf(`use \"%s\"`, w.inCluster))
 	}
 
-	foreign, _, _ := w.questions(identity.ProxyStem("shop") + "0")
+	foreign, _, _ := w.questions(request.ProxyStem("shop") + "0")
 	wantAll(t, w.prove(t, foreign), "400 {", "write NAME/")
 }
 

@@ -15,7 +15,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -133,7 +132,7 @@ func receiptAsJSON(cfg *config.Config, r *pbftv1.Receipt, signers []int) receipt
 // hintAtOtherKeys returns advice on where to find the keys that verify a receipt, or "". The copies from --write
 // are only suggested, because it is for the user to decide whether retired keys can still be trusted.
 func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string {
-	former, _ := configfile.Former(p.options.config)
+	former, _ := cli.FormerVersions(p.options.config)
 	for _, name := range slices.Backward(former) {
 		former, _, err := config.LoadForClient(name)
 		if err == nil {

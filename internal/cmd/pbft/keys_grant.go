@@ -18,7 +18,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/internal/base/redact"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -222,7 +221,7 @@ approvals.`,
 // grantedName returns the name that an argument stands for. A name may have characters that no command line can hold,
 // so the argument may also be the name with escapes, or its key. A key takes precedence, because a name can imitate it.
 func (c *cluster) grantedName(ctx context.Context, arg string) (string, error) {
-	if redact.HasKey(arg) { // As a name, it would be sent to the replicas, and stay in their history.
+	if escape.HasKey(arg) { // As a name, it would be sent to the replicas, and stay in their history.
 		return "", cli.Misused(errors.New("got a private key; give the client's name or its public key"))
 	}
 

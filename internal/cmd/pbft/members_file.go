@@ -10,7 +10,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 )
 
 // withShared returns a configuration that combines the local settings in file with the cluster's id, epoch and shared
@@ -134,7 +133,7 @@ func (p *program) updateFile(ctx context.Context, c *cluster, next *config.Confi
 
 // outdatedKeys returns the keys of a configuration file that have other values in next.
 func outdatedKeys(file, next *config.Config) ([]string, error) {
-	changed, err := configfile.ChangedKeys(file, next)
+	changed, err := cli.ChangedKeys(file, next)
 	if err != nil {
 		return nil, err
 	}
@@ -157,5 +156,5 @@ func (p *program) writeFile(name string, changed []string, next *config.Config) 
 		next.ClusterState = config.Existing
 		changed = append(slices.Clip(changed), "cluster_state")
 	}
-	return configfile.Write(name, changed, next, func(w string) { p.names.Notef(p.stderr, "warning: %s", w) })
+	return cli.WriteConfig(name, changed, next, func(w string) { p.names.Notef(p.stderr, "warning: %s", w) })
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 func sameReplicaKeys(a, b *config.Config) bool {
@@ -18,13 +18,13 @@ func sameReplicaKeys(a, b *config.Config) bool {
 // also does so if the replicas' keys are about to change, because no other file may verify older receipts and backups.
 func (p *program) keepFormerFile(file, next *config.Config) error {
 	name := p.options.config
-	kept, err := configfile.KeepOriginal(name)
+	kept, err := cli.KeepOriginal(name)
 	if err == nil && kept != "" {
 		p.names.Notef(p.stderr, "kept the previous file as %s, because audits need the oldest file that you have", kept)
 	}
 	if err == nil && !sameReplicaKeys(file, next) {
-		_, kept = configfile.Former(name)
-		if err = configfile.Copy(name, kept); err == nil {
+		_, kept = cli.FormerVersions(name)
+		if err = cli.CopyFile(name, kept); err == nil {
 			p.names.Notef(p.stderr, "kept the previous file as %s, which verifies older receipts", kept)
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 )
 
 // This file holds the operator's part in a change of key. It runs on the replica's host, and needs no other key than
@@ -114,7 +113,7 @@ func (p *program) makeNextKey(file string) error {
 			"run this command again (docs/keys.md)", file, p.names.Other, file+keys.Next)
 	}
 
-	_, err := configfile.MakeReplicaKey(file + keys.Next)
+	_, err := cli.MakeReplicaKey(file + keys.Next)
 	return err
 }
 

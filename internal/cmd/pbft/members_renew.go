@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 // This file lets one command see a change through: it waits for the other administrators, and then renews the files
@@ -181,7 +181,7 @@ func (p *program) renewCertificates(ctx context.Context, c *cluster, now *config
 
 	if err == nil && !slices.Equal(all, old) {
 		p.names.Notef(p.stderr, "updating %s", file)
-		err = configfile.Replace(file, all)
+		err = cli.ReplaceFile(file, all)
 	}
 	return cmp.Or(err, lacking)
 }

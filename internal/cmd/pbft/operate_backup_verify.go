@@ -11,7 +11,6 @@ import (
 	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -86,7 +85,7 @@ func (p *program) verifyPrevious(name string, current *config.Config) (*pbftback
 	if _, damaged := errors.AsType[*backup.DamageError](err); err == nil || damaged || !backup.IsFile(name) {
 		return info, err
 	}
-	files, _ := configfile.Former(p.options.config)
+	files, _ := cli.FormerVersions(p.options.config)
 	for _, file := range slices.Backward(files) {
 		if former, err := config.Load(file); err == nil {
 			if info, err := p.verifyBackup(name, former); err == nil {

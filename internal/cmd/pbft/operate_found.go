@@ -20,7 +20,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -280,7 +279,7 @@ func (f *founder) checkFiles() error {
 	if err := f.checkOwnership(); err != nil {
 		return err
 	}
-	if kept := configfile.Oldest(c.path); kept != "" {
+	if kept := cli.OldestVersion(c.path); kept != "" {
 		return fmt.Errorf("%s shows that the cluster has run, so it must not be founded again. If too many replicas have "+
 			"lost their data, see docs/recovery.md. If that file belongs to another cluster, move it away", kept)
 	}
@@ -294,7 +293,7 @@ func (f *founder) checkFiles() error {
 
 // checkOwnership returns an error if the founding file that was kept is another cluster's, such as a rehearsal's.
 func (f *founder) checkOwnership() error {
-	kept := configfile.Oldest(f.c.path)
+	kept := cli.OldestVersion(f.c.path)
 	other, _, _ := config.LoadForClient(kept) // A file that cannot be read may be this cluster's.
 	if other == nil || other.Derived() || other.ClusterID == f.c.file.ClusterID || !founding.IsFirstFile(f.c.file) {
 		return nil
@@ -370,7 +369,7 @@ func (f *founder) conclude(asJSON bool) error {
 			return fmt.Errorf("the cluster is running, but its founding file cannot be kept: %w", err)
 		}
 
-		switch kept, err := configfile.KeepOriginal(c.path); {
+		switch kept, err := cli.KeepOriginal(c.path); {
 		case err != nil:
 			f.p.names.Notef(f.p.stderr, "warning: cannot copy the founding file: %v; keep one for audits, and never run "+
 				"this command for this cluster again", err)

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -136,7 +136,7 @@ func (p *program) serveReplies(addr string, t *tally) (*http.Server, error) {
 func replyHandler(t *tally) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+replyPath, func(w http.ResponseWriter, r *http.Request) {
-		if err := localhttp.CheckPage(r); err != nil {
+		if err := httpguard.CheckPage(r); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}

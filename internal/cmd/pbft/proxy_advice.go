@@ -18,9 +18,9 @@ import (
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -74,7 +74,7 @@ func (p *program) hasAdminsKey() bool {
 }
 
 // refuseOpenProxy returns the error for a proxy that would serve strangers.
-func (p *program) refuseOpenProxy(cmd *cobra.Command, open etcdflags.OpenError, etcd bool) error {
+func (p *program) refuseOpenProxy(cmd *cobra.Command, open etcdproxy.OpenError, etcd bool) error {
 	cfg, _, err := config.LoadForClient(p.options.config)
 	keyless := (err == nil && !cfg.Signed()) || (p.options.replicas != nil && !p.options.configGiven)
 	if keyless && !etcd {
@@ -94,13 +94,13 @@ func (p *program) refuseOpenProxy(cmd *cobra.Command, open etcdflags.OpenError, 
 
 	serve, address := repeatServe(cmd, open.Address)
 	if file, needed := importedUsers(cfg); needed {
-		commands = append(commands, p.line(append(serve, "--"+etcdflags.UsersFlag, file)...))
+		commands = append(commands, p.line(append(serve, "--"+etcdproxy.UsersFlag, file)...))
 		return cli.Misused(fmt.Errorf("%w\nTo serve the users that were imported from etcd, run:\n  %s%s",
 			open, strings.Join(commands, "\n  "), note))
 	}
 
 	file := name + ".users"
-	commands = append(commands, p.line(append(serve, "--"+etcdflags.UsersFlag, file, "--"+etcdflags.GenerateFlag)...))
+	commands = append(commands, p.line(append(serve, "--"+etcdproxy.UsersFlag, file, "--"+etcdproxy.GenerateFlag)...))
 	return cli.Misused(fmt.Errorf("%w\nTo serve this machine with a new password, run:\n  %s%s\n"+
 		"Then call the proxy:\n  %s\nTo serve other machines, see docs/proxy.md",
 		open, strings.Join(commands, "\n  "), note, adviseCall(cmd, address, file, etcd)))
@@ -111,7 +111,7 @@ func importedUsers(cfg *config.Config) (file string, ok bool) {
 	if cfg == nil {
 		return "", false
 	}
-	file, needed := etcdflags.ImportedUsers(cfg)
+	file, needed := etcdproxy.ImportedUsers(cfg)
 	return file, needed && isFile(file)
 }
 
@@ -135,7 +135,7 @@ func repeatServe(cmd *cobra.Command, open door.Address) (words []any, local door
 
 		switch {
 		case !flag.Changed:
-		case mustMove && slices.Contains([]string{"listen", "etcd", etcdflags.ListenFlag}, flag.Name):
+		case mustMove && slices.Contains([]string{"listen", "etcd", etcdproxy.ListenFlag}, flag.Name):
 			words = append(words, "--"+flag.Name, local.Addr)
 		case flag.NoOptDefVal == "":
 			words = append(words, "--"+flag.Name, value)

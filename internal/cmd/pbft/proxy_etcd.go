@@ -17,7 +17,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -28,11 +27,11 @@ const usualViewChangeTimeout = 2 * time.Second
 
 // etcdOptions are the flags of serve that concern etcd's API.
 type etcdOptions struct {
-	etcdflags.Flags
+	etcdproxy.Flags
 	address string
 	given   bool // given is set by check if the proxy is to serve etcd's API.
 
-	entrance *etcdflags.Entrance // entrance is set by check otherwise.
+	entrance *etcdproxy.Entrance // entrance is set by check otherwise.
 }
 
 func (o *etcdOptions) define(fs *pflag.FlagSet) {
@@ -43,7 +42,7 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 // check validates the flags without contacting the cluster, and loads the certificates.
 func (o *etcdOptions) check(cmd *cobra.Command, log *slog.Logger) (err error) {
 	short := cmd.Flags().Changed("etcd")
-	long := cmd.Flags().Changed(etcdflags.ListenFlag)
+	long := cmd.Flags().Changed(etcdproxy.ListenFlag)
 	o.given = short || long
 	switch {
 	case !o.given:
@@ -53,7 +52,7 @@ func (o *etcdOptions) check(cmd *cobra.Command, log *slog.Logger) (err error) {
 		return cli.Misused(errors.New("etcd's API and --listen cannot be combined; run one proxy for each API"))
 	case short && long:
 		return cli.Misused(fmt.Errorf("--etcd and --%s cannot be combined; give all addresses to the latter",
-			etcdflags.ListenFlag))
+			etcdproxy.ListenFlag))
 	case short: // Released command lines must not pick up variables that were meant for etcd or its clients.
 		o.Listen = []string{o.address}
 	default:

@@ -13,14 +13,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/frontend/door"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/frontend/proxy"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -76,7 +75,7 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 			}
 
 			err := etcd.check(cmd, p.log)
-			if open, ok := errors.AsType[etcdflags.OpenError](err); ok {
+			if open, ok := errors.AsType[etcdproxy.OpenError](err); ok {
 				return p.refuseOpenProxy(cmd, open, etcd.given)
 			}
 			return err
@@ -112,13 +111,13 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 	cmd.Flags().DurationVar(&o.stopDelay, "stop-delay", door.StopDelay,
 		"when told to stop, fail /readyz but take calls for this `DURATION`")
 	etcd.define(cmd.Flags())
-	cmd.SetFlagErrorFunc(etcdflags.FlagError)
+	cmd.SetFlagErrorFunc(etcdproxy.FlagError)
 	return cmd
 }
 
 // patientListen returns the function with which a proxy opens its ports. It waits for an address that is late at boot.
-func (p *program) patientListen(ctx context.Context) late.ListenFunc {
-	return late.Listen(ctx, p.log, p.listen)
+func (p *program) patientListen(ctx context.Context) wait.ListenFunc {
+	return wait.Listen(ctx, p.log, p.listen)
 }
 
 // announce tells the user that a proxy or a page is being served.
@@ -132,7 +131,7 @@ var errNeedsNoProxy = cli.Misused(errors.New("clients have no keys in this clust
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
 func (p *program) serve(
-	ctx context.Context, c *cluster, flags *serveOptions, entrance *etcdflags.Entrance, probes []door.Port,
+	ctx context.Context, c *cluster, flags *serveOptions, entrance *etcdproxy.Entrance, probes []door.Port,
 ) error {
 	for _, origin := range flags.origins {
 		if !webOrigin.MatchString(origin) {
@@ -163,7 +162,7 @@ func (p *program) serve(
 	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
 
-	defer runtime.KeepAlive(service.NewBallast())
+	defer runtime.KeepAlive(door.NewBallast())
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: p.log,
 		Succession: p.succession(c, o), Origins: flags.origins, Probes: probes,
@@ -211,10 +210,10 @@ func isRegular(file string) bool {
 }
 
 // succession returns where a proxy whose client has the given options finds its next key, or nil if it has none.
-func (p *program) succession(c *cluster, o pbftclient.Options) *service.Succession {
+func (p *program) succession(c *cluster, o pbftclient.Options) *door.Succession {
 	// An administrator's idempotency keys and client ids belong to its key, and would not outlast a change.
 	if c.key == nil || request.NameOf(o.ClientID) == request.AdminClient {
 		return nil
 	}
-	return &service.Succession{File: p.options.key, Read: etcdflags.ReadNextKey, Options: o, Config: c.file}
+	return &door.Succession{File: p.options.key, Read: etcdproxy.ReadNextKey, Options: o, Config: c.file}
 }

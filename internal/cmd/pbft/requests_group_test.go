@@ -23,7 +23,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
@@ -93,7 +92,7 @@ func (s *sharedID) submitGroup(replica int, in *pbftv1.SubmitGroupRequest) (*pbf
 
 // submitAlone sends a write of a group as the libraries do if the group's answer has not proved it executed.
 func (s *sharedID) submitAlone(replica int, named uint32, w grouped) (*pbftv1.SubmitResponse, error) {
-	signed := s.signRequests(identity.Signed(s.Config.ClusterID, uint64(named), []byte(w.op)), w.request())
+	signed := s.signRequests(request.SignedSession(s.Config.ClusterID, uint64(named), []byte(w.op)), w.request())
 	in := &pbftv1.SubmitRequest{
 		Client: "alice", Session: uint64(named), Number: w.number, Op: []byte(w.op),
 		Signature: signed.GetSignature(), Prove: new(true),

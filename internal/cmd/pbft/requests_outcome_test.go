@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -54,7 +54,7 @@ func TestAWriteCanBeLookedUpByTheIDInAProxysResponse(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
 		web := r.keyWith(t, "web", "submit")
-		shared := identity.ProxyStem("web")
+		shared := request.ProxyStem("web")
 		claimed := shared + "0"
 		r.want(t, exitOK, web, "submit", "--client", "web/"+claimed, "--number", "1", "first")
 		r.want(t, exitOK, web, "submit", "--number", "2", "second")

@@ -13,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -83,7 +82,7 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 		}
 	}
 	g := request.Group{
-		Client: o.client, Session: identity.Signed(c.cfg.ClusterID, o.session, op),
+		Client: o.client, Session: request.SignedSession(c.cfg.ClusterID, o.session, op),
 		Requests: []request.Request{
 			{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime},
 		},

@@ -13,8 +13,8 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/listing"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -162,7 +162,7 @@ func (a storeAccess) listPages(
 	ctx context.Context, q selection, each func([]pbftkv.Entry) error,
 	readPage func(context.Context, pbftkv.PageOptions) ([]pbftkv.Entry, bool, error),
 ) error {
-	list := listing.List[pbftkv.Entry]{
+	list := mirror.List[pbftkv.Entry]{
 		Prefix: q.prefix, After: q.after, Limit: q.limit, Values: q.values, Mirrored: true,
 		Source: impatientSource{Source: private.Of(a.o.opened).Client().MirrorSource(), patience: a.o.timeout},
 	}
@@ -172,7 +172,7 @@ func (a storeAccess) listPages(
 
 	all, err := list.Read(ctx)
 	switch {
-	case errors.Is(err, listing.ErrNoMoment):
+	case errors.Is(err, mirror.ErrNoMoment):
 		return fmt.Errorf("%w\nto list one page at a time, use --limit %d and --after", err, kvop.MaxListed)
 	case err != nil:
 		return withExitCode(err)

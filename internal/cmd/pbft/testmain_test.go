@@ -10,7 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/supervisor"
-	"github.com/pbft-go/pbft/internal/testing/testdisk"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 func TestMain(m *testing.M) {
@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 		os.Exit(Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd")))
 	}
 
-	testdisk.Cheapen()
+	longtest.CheapenDisks()
 	debug.SetGCPercent(400) // The clusters allocate a lot, but retain little.
 	m.Run()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/replica/determinism"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/storage"
@@ -45,7 +45,7 @@ Exit codes: 0 nothing differs, 1 something differs or could not be checked.`,
 			return p.compare(args, runs)
 		},
 	}
-	cmd.Flags().IntVar(&runs, "runs", determinism.DefaultRuns, "execute each batch `N` times")
+	cmd.Flags().IntVar(&runs, "runs", apps.DefaultRuns, "execute each batch `N` times")
 	return cmd
 }
 

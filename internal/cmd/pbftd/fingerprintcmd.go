@@ -16,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -76,7 +75,7 @@ func (p *program) fingerprint(dir, file string, noKeys bool) error {
 	if err := p.printFingerprint(file, cfg, own); err != nil {
 		return err
 	}
-	if noKeys && configfile.IsKept(file) { // The certificates beside an earlier version are those of the current one.
+	if noKeys && cli.IsFormerVersion(file) { // The certificates beside an earlier version are those of the current one.
 		return nil
 	}
 	if err := p.checkCertificates(filepath.Join(filepath.Dir(file), certificates), cfg); err != nil {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/transcript"
 	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/sandbox"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -27,4 +27,4 @@ func MarkFounder(c *config.Config, index int) error {
 }
 
 // ReadProgram returns the source in a file, if it passes the checks of a proposal in any language.
-func ReadProgram(file string) (string, error) { return transcript.ReadProgram(file) }
+func ReadProgram(file string) (string, error) { return sandbox.ReadProgram(file) }

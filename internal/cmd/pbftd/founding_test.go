@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 // runs runs a command line that must end with the given code and print the given text.
@@ -123,7 +123,7 @@ func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 
 	// The certificates move on with the file that is in use, and leave its earlier versions behind.
 	for _, kept := range []string{"b/pbft.yaml.original", "b/pbft.yaml.old-12"} {
-		if err := configfile.Copy("b/pbft.yaml", kept); err != nil {
+		if err := cli.CopyFile("b/pbft.yaml", kept); err != nil {
 			t.Fatal(err)
 		}
 		runs(t, exitOK, "Fingerprint: ", "fingerprint", "--no-keys", kept)

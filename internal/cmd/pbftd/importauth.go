@@ -7,15 +7,13 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
-	"github.com/pbft-go/pbft/internal/etcd/snapshot"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 )
 
 // planAccess reports whether the etcd of a snapshot required passwords, and returns the text of the file of users, if
 // there is to be one. shared is set if other organisations import the same snapshot.
 func (p *program) planAccess(file string, shared bool) (protected bool, usersFile string, err error) {
-	protected, all, err := snapshot.Authentication(file)
+	protected, all, err := etcdAuthentication(file)
 	switch {
 	case !protected: // If the file is unreadable, the import itself fails, after it has checked its other arguments.
 		return false, "", nil
@@ -37,12 +35,12 @@ func (r *recovery) requirePasswords() error {
 	}
 
 	r.own.HadPasswords = true
-	return configfile.Write(r.config, nil, r.own, func(w string) { r.warnAll([]string{w}) })
+	return cli.WriteConfig(r.config, nil, r.own, func(w string) { r.warnAll([]string{w}) })
 }
 
 // keepPasswords returns the lines of those users that gain nothing from having all the rights of a proxy, and names the
 // others.
-func (p *program) keepPasswords(all []snapshot.User) string {
+func (p *program) keepPasswords(all []etcdUser) string {
 	var lines strings.Builder
 	var kept, restricted, unusable []string
 	for _, u := range all {

@@ -13,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/etcd/snapshot"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -48,7 +47,7 @@ roles are not imported, nor are any without DIR.`,
 
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		r.fill = func(st statemachine.State) error {
-			done, err := snapshot.Read(args[0], st, p.warnAll)
+			done, err := readEtcdSnapshot(args[0], st, p.warnAll)
 			if err == nil {
 				p.names.Notef(p.stderr, "read revision %d (keys: %d, leases: %d)", done.Revision, done.Keys, done.Leases)
 			}

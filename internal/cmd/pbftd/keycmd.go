@@ -14,7 +14,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -30,7 +29,7 @@ key there. The file is secret, but the printed line is not.`,
 			key, err := keys.ReadKey(args[0])
 			created := errors.Is(err, fs.ErrNotExist)
 			if created {
-				key, err = configfile.MakeReplicaKey(args[0])
+				key, err = cli.MakeReplicaKey(args[0])
 				if err == nil {
 					fmt.Fprintf(p.stderr, "%s: created %s, a private key: put it into a secret manager or an encrypted backup\n",
 						p.names.Short, args[0])

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
@@ -27,9 +27,9 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 
 	host, _, _ := net.SplitHostPort(addr) // pprofAddr has validated the address.
 	guard := func(w http.ResponseWriter, r *http.Request) {
-		err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckHost(r, []string{host}))
+		err := cmp.Or(httpguard.CheckReply(r), httpguard.CheckHost(r, []string{host}))
 		// The index of the profiles is itself a page, and its links must work.
-		if err != nil || (r.Header.Get("Sec-Fetch-Site") != "same-origin" && localhttp.CheckPage(r) != nil) {
+		if err != nil || (r.Header.Get("Sec-Fetch-Site") != "same-origin" && httpguard.CheckPage(r) != nil) {
 			http.Error(w, "profiles are not served to other sites, or under an unknown host name: "+
 				"use localhost or an IP address", http.StatusForbidden)
 			return
@@ -41,7 +41,7 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 		Handler: http.HandlerFunc(guard), ReadTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
-	go localhttp.Serve(server, ln) //nolint:errcheck // Serve returns an error once closed
+	go httpguard.Serve(server, ln) //nolint:errcheck // Serve returns an error once closed
 	log.Info("serving profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 
 	return func() {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/transcript"
 	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -64,7 +63,7 @@ func (p *program) programRunCommand() *cobra.Command {
 timers, fuel, printed text and stack traces. It reads these lines from TRANSCRIPT, or
 else from standard input:
 
-` + transcript.Syntax + `
+` + sandbox.Syntax + `
 
 A transcript with expectations is a test, in which every failure must be expected. An
 expectation that ends in ... accepts any rest of the line. The output is a transcript
@@ -91,12 +90,12 @@ failed; 2 a file or the command line is invalid.`,
 }
 
 func (p *program) runProgram(file, steps, backup string, chosen *uint64) error {
-	source, err := transcript.ReadProgram(file)
+	source, err := sandbox.ReadProgram(file)
 	if err != nil {
 		return cli.BadConfig(err)
 	}
 
-	player := transcript.Player{Out: p.stdout, Dir: filepath.Dir(steps)}
+	player := sandbox.Player{Out: p.stdout, Dir: filepath.Dir(steps)}
 	in := p.stdin
 	if steps == "-" {
 		steps = "standard input"
@@ -155,7 +154,7 @@ func openSandbox(backup string) (*sandbox.Sandbox, error) {
 	return box, nil
 }
 
-func (p *program) reportVerdict(steps string, verdict transcript.Verdict) error {
+func (p *program) reportVerdict(steps string, verdict sandbox.Verdict) error {
 	verdict.Differences = cli.List(verdict.Differences)
 	if err := p.emit(verdict); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -23,7 +23,7 @@ func TestARecoveryCompletesAnInterruptedDeparture(t *testing.T) {
 			t, t.TempDir()}
 		for i := range 4 {
 			text, err := j.Config.YAML()
-			j.ok(err, os.Mkdir(j.path(i, ""), 0o700), configfile.Copy(j.Keys[i], j.path(i, founderKey)))
+			j.ok(err, os.Mkdir(j.path(i, ""), 0o700), cli.CopyFile(j.Keys[i], j.path(i, founderKey)))
 			writeText(t, j.path(i, defaultConfig), string(text))
 		}
 		j.submit("alice", "put colour green", "OK")

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -31,7 +31,7 @@ func withRetention(t *testing.T, rules string, test func(*testing.T, *joint)) {
 		settings := "state_machine: kv\ndurability: disk\nckpt_interval: 8\nidempotency_retention: 60\nrules_version: "
 		j := &joint{Cluster: replicatest.StartSigned(t, 4, settings+rules), t: t, dir: t.TempDir()}
 		for i := range 4 {
-			j.ok(os.Mkdir(j.path(i, ""), 0o700), configfile.Copy(j.Keys[i], j.path(i, founderKey)))
+			j.ok(os.Mkdir(j.path(i, ""), 0o700), cli.CopyFile(j.Keys[i], j.path(i, founderKey)))
 			writeText(t, j.path(i, defaultConfig), string(must(j.Config.YAML())))
 			j.Keys[i] = j.path(i, founderKey)
 		}

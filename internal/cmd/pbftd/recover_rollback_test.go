@@ -20,10 +20,9 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -41,7 +40,7 @@ func withPresent(t *testing.T, app string, version int, test func(*testing.T, *j
 		settings := fmt.Sprintf("state_machine: %s\ndurability: disk\nrules_version: %d\nckpt_interval: 8", app, version)
 		j := &joint{Cluster: replicatest.StartSigned(t, 4, settings), t: t, dir: t.TempDir()}
 		for i := range 4 {
-			j.ok(os.Mkdir(j.path(i, ""), 0o700), configfile.Copy(j.Keys[i], j.path(i, founderKey)))
+			j.ok(os.Mkdir(j.path(i, ""), 0o700), cli.CopyFile(j.Keys[i], j.path(i, founderKey)))
 			writeText(t, j.path(i, defaultConfig), string(must(j.Config.YAML())))
 		}
 		test(t, j)
@@ -375,7 +374,7 @@ func TestOnlyARollbackVoidsProposalsAndSetsAFloor(t *testing.T) {
 			for i := range 4 {
 				report = j.vote(i, "", args...)
 			}
-			floor := fmt.Sprint(rollback.FloorAt(time.Now().UnixMicro()))
+			floor := fmt.Sprint(rules.FloorAt(time.Now().UnixMicro()))
 			repair := "add COUNTER " + floor
 			if j.Config.RulesVersion >= rules.KVFloorSince {
 				repair = "add COUNTER 1 --from-floor"
@@ -434,7 +433,7 @@ func TestRevisionsNeverRepeat(t *testing.T) {
 		// The second backup is of a store that has been raised just before.
 		for _, name := range []string{"first", "second"} {
 			backup, from := j.path(0, name), j.path(0, name+".yaml")
-			j.ok(configfile.Copy(j.path(0, defaultConfig), from))
+			j.ok(cli.CopyFile(j.path(0, defaultConfig), from))
 			j.save(backup)
 			last = j.putEtcd()
 			for range 2 {
@@ -474,7 +473,7 @@ func TestAVoterChecksTheTimeOfARollback(t *testing.T) {
 	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
 		at := func(d time.Duration) string { return "--rollback=" + offline.FormatTime(time.Now().Add(d)) }
 		backup, from := j.path(0, "backup"), j.path(0, "old.yaml")
-		j.ok(configfile.Copy(j.path(0, defaultConfig), from))
+		j.ok(cli.CopyFile(j.path(0, defaultConfig), from))
 		j.save(backup)
 		j.halt()
 		for _, command := range [][]string{{"seal"}, {"restore", backup}} {
@@ -496,7 +495,7 @@ func TestAVoterChecksTheTimeOfARollback(t *testing.T) {
 		// Each of these remembers the last rollback: the data, the record of the votes, and the cluster's id.
 		again := []string{"restore", backup, "--from", from}
 		j.loseDisks(1, 2)
-		j.ok(configfile.Copy(from, j.path(1, "restored.yaml")))
+		j.ok(cli.CopyFile(from, j.path(1, "restored.yaml")))
 		j.ok(os.Rename(j.path(1, "restored.yaml"), j.path(1, defaultConfig)))
 		for _, dir := range []string{j.path(2, ""), j.Config.DataDir} {
 			for _, name := range must(filepath.Glob(filepath.Join(dir, "voted-*-2"))) {
@@ -562,7 +561,7 @@ func TestOnePartyConsultsItsOwnConfigurationToo(t *testing.T) {
 		j.save(backup)
 		j.halt()
 		j.loseDisks(0, 1, 2, 3)
-		j.ok(configfile.Copy(own, old))
+		j.ok(cli.CopyFile(own, old))
 		successor := publicOf(keyFrom(9))
 		writeText(t, own, strings.Replace(string(must(os.ReadFile(own))), publicOf(j.Admin), successor, 1))
 
@@ -572,7 +571,7 @@ func TestOnePartyConsultsItsOwnConfigurationToo(t *testing.T) {
 
 		// The file in the working directory counts whichever flag names the backup's, but there need not be one.
 		for _, name := range []string{"--config", "--from"} {
-			j.ok(configfile.Copy(own, defaultConfig))
+			j.ok(cli.CopyFile(own, defaultConfig))
 			runs(t, exitFailed, "according to "+defaultConfig, "recover", "restore", backup, "new", name, old)
 
 			writeText(t, defaultConfig, "nodes: [")
@@ -631,7 +630,7 @@ func TestAnIDServesOnlyUntilThisHostHasFinished(t *testing.T) {
 	longtest.Slow(t)
 	withPresent(t, "kv", rules.Latest, func(t *testing.T, j *joint) {
 		backup, old := j.path(0, "backup"), j.path(0, "old.yaml")
-		j.ok(configfile.Copy(j.path(0, defaultConfig), old))
+		j.ok(cli.CopyFile(j.path(0, defaultConfig), old))
 		j.save(backup)
 		j.halt()
 		report := j.vote(0, "", "restore", backup)
@@ -676,7 +675,7 @@ func TestARestoreWarnsOfPositionsThatAnEarlierOneHasUsed(t *testing.T) {
 // backups and of their configuration.
 func (j *joint) restoreEarlierOfTwo() (early, late, old string) {
 	early, late, old = j.path(0, "early"), j.path(0, "late"), j.path(0, "old.yaml")
-	j.ok(configfile.Copy(j.path(0, defaultConfig), old), j.give("laptop", keyFrom(1), readWrite))
+	j.ok(cli.CopyFile(j.path(0, defaultConfig), old), j.give("laptop", keyFrom(1), readWrite))
 	j.save(early)
 	j.ok(j.give("web", keyFrom(2), readWrite))
 	j.save(late)

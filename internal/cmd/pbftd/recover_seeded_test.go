@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -108,7 +108,7 @@ func newDrill(t *testing.T, seed int) *drill {
 	t.Logf("%d graceful stops, lost disks %v, liar %d", d.graceful, d.lost, d.liar)
 
 	for i := range 4 {
-		d.ok(os.Mkdir(d.path(i, ""), 0o700), configfile.Copy(d.Keys[i], d.path(i, founderKey)))
+		d.ok(os.Mkdir(d.path(i, ""), 0o700), cli.CopyFile(d.Keys[i], d.path(i, founderKey)))
 		writeText(t, d.path(i, defaultConfig), string(must(d.Config.YAML())))
 	}
 	return d

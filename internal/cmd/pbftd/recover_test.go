@@ -21,7 +21,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -43,7 +43,7 @@ func withJoint(t *testing.T, test func(*testing.T, *joint)) {
 			own := *j.Config
 			own.HistoryKeep = (10 + i) << 20
 			text, err := own.YAML()
-			j.ok(err, os.Mkdir(j.path(i, ""), 0o700), configfile.Copy(j.Keys[i], j.path(i, founderKey)))
+			j.ok(err, os.Mkdir(j.path(i, ""), 0o700), cli.CopyFile(j.Keys[i], j.path(i, founderKey)))
 			writeText(t, j.path(i, defaultConfig), "# a local remark\n"+string(text))
 			j.Keys[i] = j.path(i, founderKey)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 )
@@ -27,7 +27,7 @@ func (f *rollbackFlags) evidenceIn(dirs []string, files ...*config.Config) offli
 	v := offline.Evidence{Newer: f.newer, Files: files, Keep: f.keep, Now: time.Now}
 	for _, dir := range dirs {
 		// An earlier recovery, or the replica itself, may have set aside data that goes further.
-		former, _ := configfile.Former(dir)
+		former, _ := cli.FormerVersions(dir)
 		for _, place := range append([]string{dir}, former...) {
 			v.Found = append(v.Found, place, filepath.Join(place, "damaged"))
 		}

@@ -21,7 +21,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/execution"
@@ -370,15 +369,15 @@ func (r *recovery) install(won *ballot, keep *offline.Tail, useStaged bool) erro
 		defer unlock()
 	}
 
-	changed, err := configfile.ChangedKeys(r.own, next)
+	changed, err := cli.ChangedKeys(r.own, next)
 	if err == nil && len(changed) > 0 {
-		if _, err := configfile.KeepOriginal(r.config); err != nil {
+		if _, err := cli.KeepOriginal(r.config); err != nil {
 			return err
 		}
-		_, kept := configfile.Former(r.config)
-		if err = configfile.Copy(r.config, kept); err == nil {
+		_, kept := cli.FormerVersions(r.config)
+		if err = cli.CopyFile(r.config, kept); err == nil {
 			r.names.Notef(r.stderr, "kept the previous file as %s, which verifies older receipts and backups", kept)
-			err = configfile.Write(r.config, changed, next, func(w string) { r.warnAll([]string{w}) })
+			err = cli.WriteConfig(r.config, changed, next, func(w string) { r.warnAll([]string{w}) })
 		}
 	}
 	if err != nil {
@@ -407,7 +406,7 @@ func (r *recovery) install(won *ballot, keep *offline.Tail, useStaged bool) erro
 			unlock()
 		}
 
-		_, kept := configfile.Former(r.live)
+		_, kept := cli.FormerVersions(r.live)
 		if err := os.Rename(r.live, kept); err != nil {
 			return fmt.Errorf("%w; if it is a mount point, move its contents away, put those of %s in their place, "+
 				"and start the replica", err, r.staged)

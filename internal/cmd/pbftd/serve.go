@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/base/platform"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/replica"
@@ -165,7 +165,7 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 		options := o.of(cfg, i)
 		options.Logger = logs.replicas[k]
 		options.Version = cli.Version(p.title)
-		options.Await = late.Awaiter(context.Background(), options.Logger) // Here a signal ends the whole process.
+		options.Await = wait.Awaiter(context.Background(), options.Logger) // Here a signal ends the whole process.
 		options.StateMachine = app.New()
 		options.ReplicasInProcess = len(indices)
 		dir, _ := cfg.LocateData(i) // loadConfig has checked the path.

@@ -17,18 +17,17 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/base/late"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
 // Command returns the etcd command.
 func Command(names cli.Names) *cobra.Command {
 	local := &pbftd.Local{App: etcdproxy.Application}
-	flags := &etcdflags.Flags{Listen: []string{"http://127.0.0.1:2379"}}
+	flags := &etcdproxy.Flags{Listen: []string{"http://127.0.0.1:2379"}}
 	cmd := &cobra.Command{
 		Use:   "etcd [DIR]",
 		Short: "Run a lasting cluster with etcd's API on this machine",
@@ -73,7 +72,7 @@ such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
 	fs.StringVar(&local.LogFormat, "log-format", "text", "log `FORMAT`: text or json")
 	fs.StringVar(&local.LogLevel, "log-level", "warn", "log `LEVEL`: debug, info, warn or error")
 	flags.Define(fs)
-	cmd.SetFlagErrorFunc(etcdflags.FlagError)
+	cmd.SetFlagErrorFunc(etcdproxy.FlagError)
 	return cmd
 }
 
@@ -102,7 +101,7 @@ func chooseDir(cmd *cobra.Command, args []string, dir *string) error {
 }
 
 // checkImported applies Flags.CheckImported to the cluster with this configuration, unless it is yet to be created.
-func checkImported(flags *etcdflags.Flags, file string) error {
+func checkImported(flags *etcdproxy.Flags, file string) error {
 	cfg, err := config.Load(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -113,10 +112,10 @@ func checkImported(flags *etcdflags.Flags, file string) error {
 	return flags.CheckImported(cfg)
 }
 
-func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdflags.Flags, log *slog.Logger) error {
-	proxy, err := flags.Open(late.Listen(cmd.Context(), log, net.Listen))
+func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdproxy.Flags, log *slog.Logger) error {
+	proxy, err := flags.Open(wait.Listen(cmd.Context(), log, net.Listen))
 	if err != nil {
-		return fmt.Errorf("%w (choose another address with --%s)", err, etcdflags.ListenFlag)
+		return fmt.Errorf("%w (choose another address with --%s)", err, etcdproxy.ListenFlag)
 	}
 	defer proxy.Close()
 
@@ -140,7 +139,7 @@ func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdfla
 }
 
 // serve connects the proxy to the cluster in dir, and runs it until ctx ends.
-func serve(ctx context.Context, proxy *etcdflags.Proxy, dir string) (err error) {
+func serve(ctx context.Context, proxy *etcdproxy.Proxy, dir string) (err error) {
 	o := pbftclient.FromConfig(proxy.Config)
 	o.Logger = proxy.Logger
 	o.Streams = pbftclient.AllStreams
@@ -152,8 +151,8 @@ func serve(ctx context.Context, proxy *etcdflags.Proxy, dir string) (err error) 
 		o.ClientID = proxyName
 		proxy.Name = proxyName
 		proxy.Key = o.Signer
-		proxy.Succession = &service.Succession{
-			File: filepath.Join(dir, proxyName+".pem"), Read: etcdflags.ReadNextKey, Options: o, Config: proxy.Config,
+		proxy.Succession = &door.Succession{
+			File: filepath.Join(dir, proxyName+".pem"), Read: etcdproxy.ReadNextKey, Options: o, Config: proxy.Config,
 		}
 	}
 	if proxy.Client, err = pbftclient.New(o); err != nil {

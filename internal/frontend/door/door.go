@@ -1,6 +1,7 @@
 // Package door is the front door of both proxies. It opens their ports, secures them with TLS, checks passwords,
-// refuses web pages, answers probes, logs the calls, and drains the ports when a proxy stops. A proxy brings only its
-// two servers, and ends its own calls.
+// refuses web pages, answers probes, logs the calls, and drains the ports when a proxy stops. It also keeps what a
+// proxy needs in order to run unattended: the metrics on which the alerts rely, the check of its contact with the
+// cluster, and the move to its next key. A proxy brings only its two servers, and ends its own calls.
 package door
 
 import (
@@ -16,10 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/etcd/users"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
 // Options configure a Door.
@@ -43,8 +42,8 @@ type Options struct {
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
 
-	Dismisser *dismiss.Dismisser
-	Monitor   *service.Monitor
+	Dismisser *ingress.Dismisser
+	Monitor   *Monitor
 	Logger    *slog.Logger
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/pbft-go/pbft/internal/base/rawconn"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 )
 
 // This file reads whom a balancer names as its caller. Anybody can forge that, so it serves only the access log.
@@ -36,7 +36,7 @@ func (l announcing) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &announced{Conn: rawconn.Quiet(conn)}, nil // Package oneport could no longer see that it is TCP.
+	return &announced{Conn: tcp.Quiet(conn)}, nil // Package oneport could no longer see that it is TCP.
 }
 
 type announced struct {

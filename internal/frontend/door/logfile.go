@@ -10,8 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
-
-	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
 const (
@@ -57,7 +55,7 @@ func NewLostLines() prometheus.Counter {
 // to log.
 func OpenAccessLog(path string, log *slog.Logger) (*AccessLog, error) {
 	l := &AccessLog{path: path, log: log, lost: NewLostLines()}
-	l.warning.Interval = service.WarnInterval
+	l.warning.Interval = WarnInterval
 	if err := l.open(); err != nil {
 		return nil, err
 	}

@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/base/ingress"
-	"github.com/pbft-go/pbft/internal/base/localhttp"
 )
 
 const (
@@ -38,7 +38,7 @@ func (d *Door) serveProbes(ctx context.Context, h *http.ServeMux) {
 		return ctx
 	}
 	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
+		if err := cmp.Or(httpguard.CheckReply(r), httpguard.CheckPage(r)); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}

@@ -4,17 +4,17 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/base/ingress"
-	"github.com/pbft-go/pbft/internal/base/localhttp"
 )
 
 // CheckSite returns an error for the request of a web page, and for a reply that a replica posts to a URL. Either would
 // let a stranger act with the proxy's key.
 func (d *Door) CheckSite(r *http.Request) error {
-	if err := localhttp.CheckReply(r); err != nil {
+	if err := httpguard.CheckReply(r); err != nil {
 		return err
 	}
-	if err := localhttp.CheckPage(r); err != nil && !d.admitsPage(r) {
+	if err := httpguard.CheckPage(r); err != nil && !d.admitsPage(r) {
 		return err
 	}
 
@@ -22,7 +22,7 @@ func (d *Door) CheckSite(r *http.Request) error {
 	if d.Protects(r) || d.o.IsProbe(r) {
 		return nil
 	}
-	return localhttp.CheckHost(r, d.o.Hosts)
+	return httpguard.CheckHost(r, d.o.Hosts)
 }
 
 // admitsPage reports whether a request comes from one of Options.Origins.

@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-	"github.com/pbft-go/pbft/internal/testing/rawgrpc"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -50,7 +49,7 @@ func TestLargeHeadersLargeBodiesAndRepliesAreRefused(t *testing.T) {
 func TestARequestMustArriveInTime(t *testing.T) {
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		p, began := l.start(), time.Now()
-		message := rawgrpc.New(p.sendRaw(""))
+		message := testport.NewRawGRPC(p.sendRaw(""))
 		message.Begin(pb.KV_Put_FullMethodName, 100<<10)
 		body := p.sendRaw("POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{")
 		if answer := string(must(io.ReadAll(body))(t)); !strings.Contains(answer, "within 30s") {

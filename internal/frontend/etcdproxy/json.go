@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/base/ingress"
-	"github.com/pbft-go/pbft/internal/base/linger"
 )
 
 const (
@@ -55,7 +55,7 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn) (*http
 	})
 
 	return &http.Server{
-		Handler:           p.adviseBalancers(p.redirectPatroni(linger.Handler(p.refuseForgeries(refuseGRPC(mux))))),
+		Handler:           p.adviseBalancers(p.redirectPatroni(httpguard.Linger(p.refuseForgeries(refuseGRPC(mux))))),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyTimeout,
 		IdleTimeout:       idleTimeout,

@@ -14,18 +14,18 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // succession lets a proxy that starts with the lab's present key find the next one beside the given file.
-func (l *lab) succession(file string) *service.Succession {
+func (l *lab) succession(file string) *door.Succession {
 	o := pbftclient.FromConfig(l.Config)
 	o.Signer = l.key
 	o.ClientID = l.name
 	o.Streams = pbftclient.AllStreams
 	read := func(file string) (keys.Signer, error) { return keys.ReadKey(file) }
-	return &service.Succession{File: file, Read: read, Options: o, Config: l.Config}
+	return &door.Succession{File: file, Read: read, Options: o, Config: l.Config}
 }
 
 // replaceKey creates a key in a file, and grants it the proxies' name.

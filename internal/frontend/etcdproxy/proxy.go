@@ -37,7 +37,6 @@ import (
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/wire/oneport"
 )
 
@@ -55,7 +54,7 @@ type Options struct {
 	// Client is the client of the cluster. It must use pbftclient.AllStreams.
 	Client *pbftclient.Client
 	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
-	Succession *service.Succession
+	Succession *door.Succession
 	// Name is the name that was granted to the client's key, with the right to submit. It is empty if clients have no
 	// keys.
 	Name string
@@ -102,7 +101,7 @@ type proxy struct {
 	feed     *feed
 	calls    *grpcprom.ServerMetrics
 	requests *prometheus.CounterVec
-	monitor  *service.Monitor
+	monitor  *door.Monitor
 	door     *door.Door
 
 	passwordWarning rate.Sometimes
@@ -150,7 +149,7 @@ func Serve(ctx context.Context, ports []door.Port, o Options) error {
 		background.Go(func() { s.key.Run(s.life, p.monitor) })
 	}
 	background.Go(func() { s.disks.Run(s.key, o.Logger) })
-	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(s.key, o.Config)) })
+	background.Go(func() { s.dismisser.Run(s.life, door.ContactCheck(s.key, o.Config)) })
 	background.Go(func() { p.feed.run(s.life) })
 	background.Go(func() { p.feed.trackHead(s.life) })
 
@@ -183,7 +182,7 @@ func newProxy(life context.Context, s *store, ports []door.Port, o Options) *pro
 	p.feed = newFeed(s, p.header)
 	s.rewind = p.feed.rewind
 	s.key.OnMove(p.rebindTokens)
-	p.monitor = service.NewMonitor(s.key.Client, p.problem, o.Logger)
+	p.monitor = door.NewMonitor(s.key.Client, p.problem, o.Logger)
 	p.door = door.New(door.Options{
 		Ports: ports, Probes: o.Probes, Hosts: o.hosts(), Users: o.Users, AccessLog: o.AccessLog, IsProbe: isProbe,
 		IsStream: isStream, StopDelay: o.StopDelay, Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,

@@ -15,7 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
 const (
@@ -104,7 +104,7 @@ func (s *store) monitor(ctx context.Context) {
 		s.record(ctx, r, cmp.Or(s.unusable(), err))
 
 		// A load balancer should not have to wait for the next interval once the new key is in use.
-		if errors.Is(err, service.ErrChangingKey) {
+		if errors.Is(err, door.ErrChangingKey) {
 			pause = probeInterval / 10
 		}
 	}
@@ -123,7 +123,7 @@ func (s *store) unusable() error { return private.Of(s.key.Client()).Unusable() 
 // need to see the reason, which "no leader" would hide.
 func isRejection(err error) bool {
 	return errors.As(err, new(*pbftclient.RefusedError)) || errors.Is(err, pbftclient.ErrOutdatedConfig) ||
-		errors.Is(err, service.ErrChangingKey)
+		errors.Is(err, door.ErrChangingKey)
 }
 
 // record publishes the outcome of a check, and logs any change. It must not be called concurrently.

@@ -12,13 +12,12 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/dismiss"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/frontend/door"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/server/gateway"
 )
 
 const (
@@ -40,7 +39,7 @@ var (
 // A store executes operations on the cluster. It is safe for concurrent use. All callers share one session, so their
 // requests are signed and sent together.
 type store struct {
-	key     *service.Keeper
+	key     *door.Keeper
 	session *sessions
 	quorum  *quorum
 	config  *config.Config
@@ -49,8 +48,8 @@ type store struct {
 	pending limit // pending counts the bytes of the operations in progress that have no lane.
 	long    limit // long counts the long reads in progress.
 
-	dismisser *dismiss.Dismisser
-	disks     *service.DiskWatch
+	dismisser *ingress.Dismisser
+	disks     *door.DiskWatch
 
 	small, medium, large *lane
 	probed               atomic.Pointer[op.Result] // probed is the status that the latest successful probe returned.
@@ -79,7 +78,7 @@ func newStore(o Options) *store {
 	}
 
 	return &store{
-		key:     service.NewKeeper(o.Client, o.Name, o.Succession, o.Logger),
+		key:     door.NewKeeper(o.Client, o.Name, o.Succession, o.Logger),
 		session: session,
 		quorum:  newQuorum(),
 		config:  o.Config,
@@ -88,8 +87,8 @@ func newStore(o Options) *store {
 		pending: limit{max: maxPendingBytes},
 		long:    limit{max: maxLongReads},
 
-		dismisser: dismiss.New(o.Logger),
-		disks:     service.NewDiskWatch(life),
+		dismisser: ingress.NewDismisser(o.Logger),
+		disks:     door.NewDiskWatch(life),
 
 		small:  newLane(delay),
 		medium: newLane(delay),
@@ -129,13 +128,13 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		// be ordered use this id, instead of taking up another one.
 		r, err := s.exchange(attempt, statusOp, false)
 		servesOnlyReads := readOnly && request.Lacks(err, request.RightSubmit)
-		if servesOnlyReads || backend.IsLowDisk(err) {
+		if servesOnlyReads || gateway.IsLowDisk(err) {
 			r, err = s.exchange(attempt, statusOp, true)
 		}
 		cancel()
 
 		switch {
-		case errors.Is(err, service.ErrChangingKey):
+		case errors.Is(err, door.ErrChangingKey):
 			s.key.AwaitChange(ctx)
 		case errors.Is(err, errOtherApplication), isRejection(err):
 			return err
@@ -350,7 +349,7 @@ func (s *store) submit(ctx context.Context, session *pbftclient.Session, encoded
 	defer stop()
 
 	r, err := session.Submit(ctx, encoded)
-	if cause := context.Cause(accepted); err != nil && backend.IsLowDisk(cause) {
+	if cause := context.Cause(accepted); err != nil && gateway.IsLowDisk(cause) {
 		return r, fmt.Errorf("%w; this write may have been executed", cause)
 	}
 	return r, err

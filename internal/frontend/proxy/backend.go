@@ -156,7 +156,7 @@ func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64
 // readTimeout is how long the proxy waits for the replicas on behalf of a read from a stream, which has no deadline.
 const readTimeout = 10 * time.Second
 
-// TryRead implements backend.StandIn. If the read fails, it is ordered instead, which reports any error.
+// TryRead implements gateway.StandIn. If the read fails, it is ordered instead, which reports any error.
 func (d *proxy) TryRead(ctx context.Context, op []byte) (result []byte, ok bool) {
 	if d.key.Changing() != nil {
 		return nil, false
@@ -166,10 +166,10 @@ func (d *proxy) TryRead(ctx context.Context, op []byte) (result []byte, ok bool)
 	return r.Value, ok
 }
 
-// Rules implements backend.StandIn.
+// Rules implements gateway.StandIn.
 func (d *proxy) Rules() (version, epoch uint64) { return private.Of(d.key.Client()).Rules() }
 
-// Application implements backend.StandIn.
+// Application implements gateway.StandIn.
 func (d *proxy) Application() string { return private.Of(d.key.Client()).KnownApplication() }
 
 // Receipt implements gateway.Backend.

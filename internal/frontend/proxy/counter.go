@@ -12,9 +12,8 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // Each running proxy claims a client id for the callers that name none, and a restarted proxy gets the same one again.
@@ -29,16 +28,16 @@ const (
 	prospectsTime = time.Second
 )
 
-// ClientID implements backend.StandIn.
+// ClientID implements gateway.StandIn.
 func (d *proxy) ClientID(client string) string {
 	// Receipts and the access log show this proxy's ids with its name, which must not be added a second time.
-	if own, named := strings.CutPrefix(client, d.o.Name+"/"); named && identity.IsChosenBy(d.o.Name, own) {
+	if own, named := strings.CutPrefix(client, d.o.Name+"/"); named && request.IsChosenBy(d.o.Name, own) {
 		client = own
 	}
-	return identity.InCluster(d.o.Name, client)
+	return request.InCluster(d.o.Name, client)
 }
 
-// CallerID implements backend.StandIn.
+// CallerID implements gateway.StandIn.
 func (d *proxy) CallerID(id string) string {
 	if id == d.o.Name {
 		return d.stem
@@ -46,10 +45,10 @@ func (d *proxy) CallerID(id string) string {
 	return strings.TrimPrefix(id, d.o.Name+"/")
 }
 
-// RecentBatch implements backend.StandIn.
+// RecentBatch implements gateway.StandIn.
 func (d *proxy) RecentBatch() uint64 { return private.Of(d.key.Client()).RecentBatch() }
 
-// Consult implements backend.StandIn.
+// Consult implements gateway.StandIn.
 func (d *proxy) Consult(ctx context.Context) error {
 	return explainWrite(d.ask(ctx, func(client *pbftclient.Client) error {
 		_, err := private.Of(client).Survey(ctx, d.o.Name)
@@ -59,7 +58,7 @@ func (d *proxy) Consult(ctx context.Context) error {
 
 // checkClient returns a gRPC status unless the proxy can act for a caller's client id.
 func (d *proxy) checkClient(client string) error {
-	if identity.IsAutomatic(client) && !strings.HasPrefix(client, d.stem) {
+	if request.IsAutomatic(client) && !strings.HasPrefix(client, d.stem) {
 		return status.Errorf(codes.InvalidArgument, "client %s was not chosen by a proxy with the name %q, so its request "+
 			"would be a new one here: retry it at a proxy with the same name as the first", client, d.o.Name)
 	}
@@ -71,8 +70,8 @@ func (d *proxy) checkClient(client string) error {
 	return nil
 }
 
-// OpenCounter implements backend.StandIn.
-func (d *proxy) OpenCounter(ctx context.Context) (counter backend.Counter, err error) {
+// OpenCounter implements gateway.StandIn.
+func (d *proxy) OpenCounter(ctx context.Context) (counter gateway.Counter, err error) {
 	err = d.ask(ctx, func(client *pbftclient.Client) (err error) {
 		counter, err = d.openCounter(ctx, client)
 		return err
@@ -80,12 +79,12 @@ func (d *proxy) OpenCounter(ctx context.Context) (counter backend.Counter, err e
 	return counter, err
 }
 
-func (d *proxy) openCounter(ctx context.Context, client *pbftclient.Client) (backend.Counter, error) {
+func (d *proxy) openCounter(ctx context.Context, client *pbftclient.Client) (gateway.Counter, error) {
 	prefix := d.o.Name + "/" + d.stem
 	claimed, release, err := client.Claim(ctx, prefix)
 	switch {
 	case errors.Is(err, pbftclient.ErrNotSent), errors.As(err, new(*pbftclient.RefusedError)):
-		return backend.Counter{}, explainWrite(err)
+		return gateway.Counter{}, explainWrite(err)
 	case err != nil: // The name is too long for such an id, or the replicas are too old for claims.
 		return d.sharedCounter(ctx, client)
 	}
@@ -95,14 +94,14 @@ func (d *proxy) openCounter(ctx context.Context, client *pbftclient.Client) (bac
 	found, err := private.Of(client).Survey(ctx, claimed.ID())
 	if err != nil {
 		release()
-		return backend.Counter{}, explainWrite(err)
+		return gateway.Counter{}, explainWrite(err)
 	}
 
 	// The proxies with lower ranks may be about to use their ids for the first time too.
 	suffix := strings.TrimPrefix(claimed.ID(), prefix)
 	rank, _ := strconv.ParseUint(suffix, 10, 64) // Claim has appended this number.
 	affordable := found.Next > 0 || found.SpareIDs > rank+1
-	if !affordable || rank >= identity.MaxAutomaticIDs {
+	if !affordable || rank >= request.MaxAutomaticIDs {
 		release()
 		return d.sharedCounter(ctx, client)
 	}
@@ -111,10 +110,10 @@ func (d *proxy) openCounter(ctx context.Context, client *pbftclient.Client) (bac
 	_, giveBack, err := d.borrow(client, d.stem+suffix)
 	if err != nil {
 		release()
-		return backend.Counter{}, err
+		return gateway.Counter{}, err
 	}
 
-	return backend.Counter{
+	return gateway.Counter{
 		Client:  d.stem + suffix,
 		Session: private.Of(claimed).Number(),
 		Next:    found.Next,
@@ -128,10 +127,10 @@ func (d *proxy) openCounter(ctx context.Context, client *pbftclient.Client) (bac
 }
 
 // sharedCounter returns the counter whose numbers the replicas reserve.
-func (d *proxy) sharedCounter(ctx context.Context, client *pbftclient.Client) (backend.Counter, error) {
+func (d *proxy) sharedCounter(ctx context.Context, client *pbftclient.Client) (gateway.Counter, error) {
 	found, err := private.Of(client).Survey(ctx, d.o.Name)
 	if err != nil {
-		return backend.Counter{}, explainWrite(err)
+		return gateway.Counter{}, explainWrite(err)
 	}
 
 	reserve := func(ctx context.Context) (uint64, error) {
@@ -145,10 +144,10 @@ func (d *proxy) sharedCounter(ctx context.Context, client *pbftclient.Client) (b
 
 	// Every voter offers a number of its own, so each reservation uses up that many.
 	span := max(d.o.Config.ClientWindow/(sharers*d.voters().Len()), 1)
-	return backend.Counter{Client: d.stem, Since: found.Executed, Span: uint64(span), Reserve: reserve}, nil
+	return gateway.Counter{Client: d.stem, Since: found.Executed, Span: uint64(span), Reserve: reserve}, nil
 }
 
-// Prospects implements backend.StandIn.
+// Prospects implements gateway.StandIn.
 func (d *proxy) Prospects(ctx context.Context, client string) (next uint64, refused bool) {
 	if d.checkClient(client) != nil {
 		return 0, true

@@ -15,7 +15,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/testhook"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -120,7 +120,7 @@ func TestAProxyLogsAndExportsWhetherItsKeyMayWrite(t *testing.T) {
 		client, _ := routedClient(t, c)
 		var log strings.Builder
 		present := func() *pbftclient.Client { return client }
-		monitor := service.NewMonitor(present, func() error { return nil }, slog.New(slog.NewTextHandler(&log, nil)))
+		monitor := door.NewMonitor(present, func() error { return nil }, slog.New(slog.NewTextHandler(&log, nil)))
 
 		grants, err := c.AdminClient().Grants(t.Context())
 		if err != nil {
@@ -162,7 +162,7 @@ func TestAProxyLogsAndExportsWhetherItsKeyMayWrite(t *testing.T) {
 	})
 }
 
-func gauge(t *testing.T, monitor *service.Monitor, name string) float64 {
+func gauge(t *testing.T, monitor *door.Monitor, name string) float64 {
 	families, err := monitor.Registry().Gather()
 	for _, f := range families {
 		if f.GetName() == name {

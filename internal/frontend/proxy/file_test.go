@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
@@ -115,8 +115,8 @@ func watchFile(
 		Reread: func() (*membership.Cluster, error) { return membership.FromFile(onDisk.Load()) },
 	})
 
-	keeper := service.NewKeeper(w.Client, request.AdminClient, nil, w.log)
-	monitor := service.NewMonitor(keeper.Client, keeper.Unready, w.log)
+	keeper := door.NewKeeper(w.Client, request.AdminClient, nil, w.log)
+	monitor := door.NewMonitor(keeper.Client, keeper.Unready, w.log)
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() { keeper.Run(t.Context(), monitor) })

@@ -22,7 +22,7 @@ func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 	return d.Resume(ctx, feed.Selection{Kind: kind}, feed.Cursor{Position: from}, send)
 }
 
-// Resume implements backend.Resumer.
+// Resume implements gateway.Resumer.
 func (d *proxy) Resume(ctx context.Context, s feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
 	// The follower's own errors say nothing about the key.
 	var unsent error

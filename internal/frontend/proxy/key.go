@@ -9,16 +9,16 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file decides what callers see while the cluster refuses the proxy's key.
 
 var (
-	errChangingKey error = changeError{unavailable(service.ErrChangingKey.Error() + "; repeat the call")}
+	errChangingKey error = changeError{unavailable(door.ErrChangingKey.Error() + "; repeat the call")}
 
-	errKeyLost = unavailable(service.ErrChangingKey.Error() +
+	errKeyLost = unavailable(door.ErrChangingKey.Error() +
 		"; this write may have been executed, so repeat the same call")
 )
 

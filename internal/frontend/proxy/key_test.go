@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -73,7 +73,7 @@ func withSuccession(t *testing.T, before func(p *rekeyed), test func(*testing.T,
 		options.ClientID = "web"
 		options.Streams = pbftclient.AllStreams
 		options.Unchecked = true
-		o.Succession = &service.Succession{File: p.file, Read: readKey, Options: options, Config: c.Config}
+		o.Succession = &door.Succession{File: p.file, Read: readKey, Options: options, Config: c.Config}
 		o.Client, err = pbftclient.New(options)
 		check(t, err)
 		t.Cleanup(func() { o.Client.Close() })

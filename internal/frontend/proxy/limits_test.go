@@ -6,7 +6,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/gateway"
@@ -19,7 +19,7 @@ func TestRequestsInProgressTakeALimitedAmountOfMemory(t *testing.T) {
 		ctx, giveUp := context.WithCancel(t.Context())
 		defer giveUp()
 		d := &proxy{o: Options{Name: "proxy"}, key: keeperOf(c), ctx: ctx, places: make(chan struct{}, maxOrders)}
-		d.disks = service.NewDiskWatch(ctx)
+		d.disks = door.NewDiskWatch(ctx)
 		c.Stop()
 		const others = 128<<20 - 10<<10 // Requests count 4 KiB each, so the third one crosses the limit.
 		d.bytes.Store(others)

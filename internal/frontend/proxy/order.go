@@ -13,9 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -96,7 +94,7 @@ func (d *proxy) orderAll(stream *door.Call, g *request.GroupView, decided func(r
 // lifeOf returns the context within which the proxy keeps trying a request. Low disks end it early, unless the request
 // is a read, or the 503 would make its caller repeat it as a second write.
 func (d *proxy) lifeOf(g *request.GroupView, r *request.Request) context.Context {
-	repeatable := r.Key != nil || !identity.IsAutomatic(string(g.Client))
+	repeatable := r.Key != nil || !request.IsAutomatic(string(g.Client))
 	if repeatable && r.Kind != request.KindRead {
 		return d.disks.WhileAccepted()
 	}
@@ -180,7 +178,7 @@ func (d *proxy) asRefusal(ctx context.Context, s session, r request.Request, err
 			d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
 		})
 		return explainWrite(err)
-	case backend.IsLowDisk(context.Cause(ctx)):
+	case gateway.IsLowDisk(context.Cause(ctx)):
 		return unavailable(context.Cause(ctx).Error() + "; this write may have been executed, so repeat the same call later")
 	case errors.Is(err, pbftclient.ErrNotSent):
 		return unavailable(err.Error())

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
 // isProbe reports whether a request at the main port is a health check.
@@ -16,7 +16,7 @@ func isProbe(r *http.Request) bool {
 }
 
 // probeHandler serves Options.Probes. It has /livez too, so that the same probes suit both proxies.
-func (d *proxy) probeHandler(monitor *service.Monitor) *http.ServeMux {
+func (d *proxy) probeHandler(monitor *door.Monitor) *http.ServeMux {
 	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", ok)

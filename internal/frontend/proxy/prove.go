@@ -12,11 +12,10 @@ import (
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// Relay implements backend.StandIn.
+// Relay implements gateway.StandIn.
 func (d *proxy) Relay(
 	ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
 ) (*pbftv1.ProveResponse, error) {
@@ -64,10 +63,10 @@ func (d *proxy) translateQuestion(q *pbftv1.ProveRequest) error {
 		return nil
 	}
 
-	switch err := identity.CheckInCluster(client); {
+	switch err := request.CheckInCluster(client); {
 	case err == nil:
 		return nil
-	case !identity.IsChosenBy(d.o.Name, client):
+	case !request.IsChosenBy(d.o.Name, client):
 		return status.Errorf(codes.InvalidArgument, "client: %v", err)
 	case q.GetToken() != "", q.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME:
 		return status.Errorf(codes.InvalidArgument, "client: %s was chosen by this proxy, and this question needs the id "+
@@ -91,7 +90,7 @@ func (d *proxy) checkClustersForm(ctx context.Context, q *pbftv1.ProveRequest) e
 		// Unless time has run out, an error means that no caller can have written under this id.
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	return status.Errorf(codes.InvalidArgument, "client: %v", identity.OtherForm(client, d.ClientID(client), number))
+	return status.Errorf(codes.InvalidArgument, "client: %v", request.OtherForm(client, d.ClientID(client), number))
 }
 
 // requestIn returns the request that a question is about, if there is one.
@@ -103,7 +102,7 @@ func requestIn(q *pbftv1.ProveRequest) (client string, number uint64, ok bool) {
 	return string(q.GetOp()), q.GetNumber(), signedanswer.IsReceipt(q.GetSubject())
 }
 
-// RelayGroup implements backend.StandIn.
+// RelayGroup implements gateway.StandIn.
 func (d *proxy) RelayGroup(
 	ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
 ) (*pbftv1.SubmitGroupResponse, error) {

@@ -17,14 +17,11 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
-	"github.com/pbft-go/pbft/internal/frontend/service"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/gateway"
 )
 
@@ -34,7 +31,7 @@ type Options struct {
 	// the proxy cannot claim a client id, and must be Unchecked, because the gateway judges the results.
 	Client *pbftclient.Client
 	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
-	Succession *service.Succession
+	Succession *door.Succession
 	// Name is the name to which the key was granted. A caller's client id 7 becomes NAME/7 in the cluster.
 	Name string
 	// Config is the cluster's configuration.
@@ -61,13 +58,13 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer end()
 
 	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
-	d.stem = identity.ProxyStem(o.Name)
-	d.key = service.NewKeeper(o.Client, o.Name, o.Succession, o.Logger)
-	d.dismisser = dismiss.New(o.Logger)
-	d.disks = service.NewDiskWatch(life)
+	d.stem = request.ProxyStem(o.Name)
+	d.key = door.NewKeeper(o.Client, o.Name, o.Succession, o.Logger)
+	d.dismisser = ingress.NewDismisser(o.Logger)
+	d.disks = door.NewDiskWatch(life)
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
-	monitor := service.NewMonitor(d.key.Client, d.Ready, o.Logger)
+	monitor := door.NewMonitor(d.key.Client, d.Ready, o.Logger)
 	options.Metrics = monitor
 	if o.Users != nil {
 		_ = o.Users.Bind(ctx, o.Config.ClusterID, nil, o.Logger) // This proxy issues no tokens, so no key can fail to sign.
@@ -78,7 +75,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 		AccessLog: o.AccessLog, IsProbe: isProbe, IsStream: isStream, ReadsProxyLine: true, StopDelay: o.StopDelay,
 		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
 	})
-	d.warnings.Interval = service.WarnInterval
+	d.warnings.Interval = door.WarnInterval
 	server, err := gateway.New(options, d)
 	if err != nil {
 		return err
@@ -88,7 +85,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d.orders.Go(func() { d.key.Run(life, monitor) })
 	d.orders.Go(func() { d.watchOrdering(life) })
 	d.orders.Go(func() { d.disks.Run(d.key, o.Logger) })
-	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(d.key, o.Config)) })
+	d.orders.Go(func() { d.dismisser.Run(life, door.ContactCheck(d.key, o.Config)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
 
@@ -126,7 +123,7 @@ func alone(c *config.Config, addr net.Addr) *config.Config {
 	return &one
 }
 
-var _ backend.StandIn = (*proxy)(nil)
+var _ gateway.StandIn = (*proxy)(nil)
 
 // proxy is the gateway's backend.
 type proxy struct {
@@ -144,9 +141,9 @@ type proxy struct {
 	// stem is the start of the proxy's automatic client ids. On its own, it stands for the shared id.
 	stem string
 
-	key       *service.Keeper
-	dismisser *dismiss.Dismisser
-	disks     *service.DiskWatch
+	key       *door.Keeper
+	dismisser *ingress.Dismisser
+	disks     *door.DiskWatch
 
 	accepted    atomic.Int64  // accepted is how long after began reachable last succeeded.
 	complaining atomic.Bool   // complaining is set while a complaint is being passed on.

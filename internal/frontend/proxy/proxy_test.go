@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -43,8 +43,8 @@ func serve(t *testing.T, c *replicatest.Cluster) (submit func() error) {
 	}
 }
 
-func keeperOf(c *replicatest.Cluster) *service.Keeper {
-	return service.NewKeeper(c.Client("proxy"), "proxy", nil, slog.New(slog.DiscardHandler))
+func keeperOf(c *replicatest.Cluster) *door.Keeper {
+	return door.NewKeeper(c.Client("proxy"), "proxy", nil, slog.New(slog.DiscardHandler))
 }
 
 func TestCallersAreRefusedOnlyIfTheReplicasStayAway(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/dismiss"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/frontend/door"
@@ -45,10 +45,10 @@ func (d *proxy) watchOrdering(ctx context.Context) {
 	}
 }
 
-// Dismisser implements backend.StandIn.
-func (d *proxy) Dismisser() *dismiss.Dismisser { return d.dismisser }
+// Dismisser implements gateway.StandIn.
+func (d *proxy) Dismisser() *ingress.Dismisser { return d.dismisser }
 
-// Busy implements backend.StandIn.
+// Busy implements gateway.StandIn.
 func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.reachable() == nil }
 
 func (d *proxy) Ready() error {
@@ -107,7 +107,7 @@ func (d *proxy) reachable() error {
 	return d.connected()
 }
 
-// AwaitReplicas implements backend.StandIn.
+// AwaitReplicas implements gateway.StandIn.
 func (d *proxy) AwaitReplicas(ctx context.Context) {
 	for ctx.Err() == nil && d.reachable() != nil && time.Since(d.began) < time.Duration(d.accepted.Load())+reconnectTime {
 		wait.Sleep(ctx, reconnectTime/100)

@@ -35,7 +35,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -130,7 +130,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		<-ctx.Done()
 		_ = server.Close()
 	})
-	err = localhttp.Serve(server, ln)
+	err = httpguard.Serve(server, ln)
 	cancel()
 	wg.Wait()
 	if errors.Is(err, http.ErrServerClosed) {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A plain position names no batch that could be compared, so all that can be said of it is whether a rollback may have
@@ -32,7 +32,7 @@ func (c Cursor) IsDated() bool { return !c.Stamped() && !c.isPlain() }
 
 // Dated returns the cursor to hand out for a position whose last batch is unknown, as after a gap. It stays plain if a
 // plain position would be accepted.
-func Dated(p Position, last rollback.Record) Cursor {
+func Dated(p Position, last rules.Rollback) Cursor {
 	c := Cursor{Position: p}
 	if c.Checked().Reused(last) != nil {
 		c.Stamp.TimeUS = last.TimeUS
@@ -41,7 +41,7 @@ func Dated(p Position, last rollback.Record) Cursor {
 }
 
 // Reused returns an error if the cursor is dated, and a rollback since then may have used its position again.
-func (c Cursor) Reused(last rollback.Record) *ReusedError {
+func (c Cursor) Reused(last rules.Rollback) *ReusedError {
 	if !c.IsDated() || c.Seen() == 0 || c.Stamp.TimeUS == last.TimeUS {
 		return nil
 	}

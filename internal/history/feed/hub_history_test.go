@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -232,7 +232,7 @@ func (s *gapped) Locate(ctx context.Context, c Cursor) (Standing, error) {
 	if s.seals.Load() == 0 {
 		s.seal()
 	}
-	return Foreign, c.Reused(rollback.Record{TimeUS: 1000, Batch: s.kept, First: s.kept})
+	return Foreign, c.Reused(rules.Rollback{TimeUS: 1000, Batch: s.kept, First: s.kept})
 }
 
 func TestAGapDoesNotHideARollbackThatFollowsIt(t *testing.T) {

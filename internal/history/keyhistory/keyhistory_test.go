@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -22,7 +22,7 @@ type script struct {
 	pages []feed.Page
 	delay time.Duration
 
-	rollback rollback.Record // rollback is what a dated cursor is checked against.
+	rollback rules.Rollback // rollback is what a dated cursor is checked against.
 }
 
 func (s *script) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error) {
@@ -113,7 +113,7 @@ func TestAGapDoesNotHideARollbackDuringTheSearch(t *testing.T) {
 	for _, stamp := range []feed.Stamp{{}, {Era: 1, TimeUS: 5}} {
 		s := &script{
 			pages:    []feed.Page{{Next: at(6), Stamp: stamp}, {Next: at(8), Gap: true}, {Next: at(10), Gap: true}},
-			rollback: rollback.Record{TimeUS: 1000, Batch: 3, First: 3},
+			rollback: rules.Rollback{TimeUS: 1000, Batch: 3, First: 3},
 		}
 		if lines, err := s.lines(t.Context()); !errors.Is(err, feed.ErrOtherHistory) {
 			t.Errorf("got %v after %q, want the search to be refused", err, lines)

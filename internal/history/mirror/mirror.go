@@ -1,4 +1,5 @@
-// Package mirror keeps a caller's copy of the entries under a prefix (docs/internals/mirror.md).
+// Package mirror keeps a caller's copy of the entries under a prefix, and reads and lists entries directly
+// (docs/internals/mirror.md).
 //
 // No replica holds a snapshot for it. A mirror notes the current position, reads the entries in pages that each show
 // some later batch, and then passes on the changes from that position. Once those have reached the last page's batch,

@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/pbft-go/pbft/internal/cmd/transcript"
 	"github.com/pbft-go/pbft/internal/replica/sandbox"
 )
 
@@ -25,7 +24,7 @@ func TestResultsAndFuelAreFrozen(t *testing.T) {
 		box := sandbox.New()
 		box.AppVersion = 0
 		var out strings.Builder
-		fresh := transcript.Player{Sandbox: box, Out: &out}
+		fresh := sandbox.Player{Sandbox: box, Out: &out}
 		started := fresh
 
 		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {

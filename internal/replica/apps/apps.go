@@ -1,5 +1,5 @@
 // Package apps lists the applications that a configuration can name, together with the settings that a new cluster
-// needs for each of them.
+// needs for each of them. It also checks that an application is deterministic.
 //
 // Every program that runs a replica links this package. A built-in application must therefore not import a package that
 // registers protobuf files, whose names could collide with those of a user's program.

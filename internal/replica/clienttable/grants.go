@@ -4,7 +4,6 @@ import (
 	"container/heap"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/register"
 )
 
 // If clients have keys, their rights are replicated state. Ordered requests change the rights, and the rights
@@ -24,7 +23,7 @@ type grants struct {
 	newIDs   []string                // the name of each entry that the current batch has added
 	stale    bool                    // whether the current batch has evicted an entry of a granted name
 
-	register   register.Register
+	register   Register
 	managedIDs map[string]int // for each holder, the number of entries reserved for the names that it manages
 }
 

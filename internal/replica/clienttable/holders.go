@@ -3,7 +3,6 @@ package clienttable
 import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
 )
 
 // A holder is a key that has been granted the admin right. It may grant rights to others, and manages their names.
@@ -25,7 +24,7 @@ func (t *Table) MayManage(holder, name string) bool {
 
 // CheckHolder returns an error if a holder may not make grant g while admin_quorum is above 1. reviewed is the
 // register, or a copy of it, with its proposals up to date.
-func (t *Table) CheckHolder(holder, g *request.Grant, reviewed *register.Register) error {
+func (t *Table) CheckHolder(holder, g *request.Grant, reviewed *Register) error {
 	old := t.GrantOf(g.Name)
 	switch {
 	case g.Rights == 0 && old.IDs == 0:

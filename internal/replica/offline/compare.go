@@ -9,7 +9,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/replica/apps"
-	"github.com/pbft-go/pbft/internal/replica/determinism"
 	"github.com/pbft-go/pbft/internal/replica/replay"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -175,9 +174,9 @@ func (c *comparer) replay(w *testimony) (err error) {
 			err = fmt.Errorf("cannot replay the log: %v", v)
 		}
 	}()
-	checker := &determinism.Checker{New: c.o.New, Runs: c.o.Runs}
+	checker := &apps.DeterminismChecker{New: c.o.New, Runs: c.o.Runs}
 	for _, other := range c.testimonies {
-		checker.Records = append(checker.Records, determinism.Record{Name: other.dir, Repeat: other.repeat})
+		checker.Records = append(checker.Records, apps.Record{Name: other.dir, Repeat: other.repeat})
 	}
 	engine, batches, err := w.load(checker)
 	if err != nil || len(batches) == 0 {
@@ -240,7 +239,7 @@ func (c *comparer) noteChecked(n uint64) {
 
 // noteEnd records why the checker has stopped at batch n. If the check itself has failed, noteEnd returns that error.
 func (c *comparer) noteEnd(n uint64, reason error) error {
-	if d, ok := errors.AsType[*determinism.Difference](reason); ok {
+	if d, ok := errors.AsType[*apps.Difference](reason); ok {
 		c.noteChecked(n)
 		c.result.Batch = n
 		c.result.Key = d.Key
@@ -248,7 +247,7 @@ func (c *comparer) noteEnd(n uint64, reason error) error {
 		return nil
 	}
 
-	if errors.Is(reason, determinism.ErrUnknownBatch) {
+	if errors.Is(reason, apps.ErrUnknownBatch) {
 		c.result.Unchecked = n
 		return nil
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	etcd "github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/backup"
@@ -36,7 +35,7 @@ type record struct {
 	cluster  crypto.ClusterID
 	acts     []request.Act
 	last     uint64 // last is the last batch that the record covers.
-	rollback rollback.Record
+	rollback rules.Rollback
 	revision int64 // revision is etcd's, as of the saved state.
 }
 

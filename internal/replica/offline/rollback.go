@@ -12,7 +12,6 @@ import (
 	etcd "github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rollback"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -114,7 +113,7 @@ type past struct {
 	settings []byte // settings holds its latest agreed values.
 	last     uint64 // last is its last batch.
 	acts     []request.Act
-	rollback rollback.Record
+	rollback rules.Rollback
 
 	// formerAdmins holds keys that the administrators have had at some time. Rules without a trail leave no other trace.
 	formerAdmins []string
@@ -167,7 +166,7 @@ func rollBack(e *execution.Engine, from past, next *config.Config, at time.Time,
 
 	if next.StateMachine == etcdName {
 		e.EditEntries(func(st statemachine.State, dateUS int64) {
-			o.OldRevision, o.Revision = etcd.RollBack(st, o.Floor, rollback.FloorAt(dateUS))
+			o.OldRevision, o.Revision = etcd.RollBack(st, o.Floor, rules.FloorAt(dateUS))
 		})
 	}
 	return o, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/register"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -23,7 +23,7 @@ import (
 // if there is one, and otherwise an administrator without one.
 type callers struct {
 	store    *merkle.Store
-	register register.Register
+	register clienttable.Register
 	admins   map[string]deployment.Identity // by what follows "admin/"
 
 	// labels holds, for each present organisation, what the system entries of its clients say. A sandbox has no list of
@@ -37,7 +37,7 @@ type callers struct {
 func newCallers(store *merkle.Store) *callers {
 	return &callers{
 		store:    store,
-		register: register.New(),
+		register: clienttable.NewRegister(),
 		labels:   map[string]string{},
 		endings:  map[string]string{},
 		admins:   map[string]deployment.Identity{},
@@ -61,7 +61,7 @@ func (s *Sandbox) SetOrganisation(name string, clients []string) error {
 		}
 
 		delete(c.register.Managers, request.NameOf(client))
-		c.store.ForceMark(register.OwnerKey(request.NameOf(client)), []byte(cmp.Or(c.labels[name], rules.Nobody)))
+		c.store.ForceMark(clienttable.OwnerKey(request.NameOf(client)), []byte(cmp.Or(c.labels[name], rules.Nobody)))
 	}
 	return nil
 }

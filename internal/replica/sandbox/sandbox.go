@@ -1,5 +1,6 @@
-// Package sandbox runs programs without a cluster. It gives the replicas' application the replicas' store, and takes
-// the engine's part itself: it forms the batches, and keeps a clock that moves only when it is told to.
+// Package sandbox runs programs without a cluster, as "pbftd program run" does. It gives the replicas' application the
+// replicas' store, and takes the engine's part itself: it forms the batches, and keeps a clock that moves only when it
+// is told to.
 package sandbox
 
 import (

@@ -26,7 +26,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/liar"
-	"github.com/pbft-go/pbft/internal/testing/testdisk"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 )
@@ -38,7 +38,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	testdisk.Cheapen()
+	longtest.CheapenDisks()
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard)) // It reports every caller that leaves.
 	os.Exit(m.Run())
 }

@@ -29,7 +29,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/dialing"
+	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
@@ -127,7 +127,7 @@ func (f *front) connect(key ed25519.PrivateKey, addr string) error {
 		return err
 	}
 
-	f.replica, err = grpc.NewClient("passthrough:///"+addr, dialing.Backoff(), grpc.WithContextDialer(testport.Dial),
+	f.replica, err = grpc.NewClient("passthrough:///"+addr, tcp.Backoff(), grpc.WithContextDialer(testport.Dial),
 		grpc.WithTransportCredentials(credentials.NewTLS(pinned)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MaxPageMessage)))
 	return err

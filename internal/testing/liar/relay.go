@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 const (
@@ -331,7 +331,7 @@ func (f *front) onTrailer(md metadata.MD) metadata.MD {
 	defer l.mu.Unlock()
 
 	md = metadata.Join(md)
-	for _, key := range []string{identity.ReservedTrailer, identity.SpareIDsTrailer, identity.ReadOnlyTrailer} {
+	for _, key := range []string{request.ReservedTrailer, request.SpareIDsTrailer, request.ReadOnlyTrailer} {
 		if f.lies && l.tries(Alter) {
 			md.Set(key, strconv.FormatUint(1<<l.random.IntN(64)-1, 10))
 		}

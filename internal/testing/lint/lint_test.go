@@ -23,7 +23,7 @@ const root = "../../.."
 
 // deterministic lists the packages in which the same inputs must produce the same effects, byte for byte.
 var deterministic = []string{
-	"internal/client/replies", "internal/replica/flow", "internal/replica/timerload", "server/consensus", "server/message",
+	"internal/client/replies", "internal/replica/flow", "internal/replica/cputime", "server/consensus", "server/message",
 }
 
 func TestTheCoreIsDeterministic(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package longtest keeps go test quick. It tells tests whether to run their exhaustive sweeps in full, and leaves the
-// slowest tests to CI's full tier. CONTRIBUTING.md describes the tiers.
+// slowest tests to CI's full tier. CONTRIBUTING.md describes the tiers. The package also makes data directories cheap.
 //
 // By default a sweep runs a fixed sample of its cases. The command make long sets the environment variable PBFT_LONG,
 // and every case runs. The switch is a variable rather than a flag because go test ./... fails in every package that

@@ -1,4 +1,5 @@
 // Package testport reserves ports on 127.0.0.1 for a test, and keeps them reserved even while nothing listens on them.
+// It also has the connections with which tests call such a port.
 //
 // A port that a test merely closes may be taken by any other listener or outgoing connection on the machine. The test's
 // server then cannot restart, or its clients reach a server that belongs to another test.

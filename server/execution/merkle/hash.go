@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/parallel"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // bucketTree is the Merkle tree over the buckets. A node with no keys below it has the zero digest.
@@ -107,7 +107,7 @@ func (t *bucketTree) hashInParallel(buckets []chunk, list []int, workers int) {
 	}
 
 	batches := slices.Collect(slices.Chunk(work, batchSize))
-	parallel.Each(workers, len(batches), func(worker, i int) {
+	wait.ForEach(workers, len(batches), func(worker, i int) {
 		hasher := &hashers[worker]
 		for _, w := range batches[i] {
 			buckets[w.index].each(hasher.hashValues)

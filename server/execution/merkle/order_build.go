@@ -8,7 +8,7 @@ import (
 
 	"github.com/RaduBerinde/btreemap"
 
-	"github.com/pbft-go/pbft/internal/base/parallel"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // Adding millions of keys to the index one by one would miss the processor's caches at every step. The index is
@@ -25,20 +25,20 @@ const (
 // build indexes the whole store. The result does not depend on the number of workers.
 func (x *keyIndex) build(s *Store, workers int) {
 	var found [stripes]run
-	parallel.Each(workers, stripes, func(_, stripe int) { found[stripe] = x.collect(s, stripe) })
+	wait.ForEach(workers, stripes, func(_, stripe int) { found[stripe] = x.collect(s, stripe) })
 
 	// The root seeds the sample. With a fixed seed, a client could arrange for all its keys to fall into one range.
 	bounds := chooseBounds(found[:], s.tree.Root())
 
 	var divided [stripes][]run
-	parallel.Each(workers, stripes, func(_, stripe int) {
+	wait.ForEach(workers, stripes, func(_, stripe int) {
 		divided[stripe] = found[stripe].divide(bounds)
 		found[stripe] = run{}
 	})
 
 	sorted := make([][]*run, len(bounds)+1)
 	scratch := make([][][]byte, workers)
-	parallel.Each(workers, len(sorted), func(worker, i int) {
+	wait.ForEach(workers, len(sorted), func(worker, i int) {
 		keys := scratch[worker][:0]
 		for _, ranges := range &divided {
 			keys = slices.AppendSeq(keys, listedKeys(ranges[i].list))

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/replica/apps"
-	"github.com/pbft-go/pbft/internal/replica/determinism"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -55,7 +54,7 @@ func CheckDeterminismWithSpaces(
 	byPrefix := func(a, b statemachine.Space) int { return cmp.Compare(a.Prefix, b.Prefix) }
 	store.SetSpaces(slices.SortedFunc(slices.Values(spaces), byPrefix), 1)
 
-	checker := &determinism.Checker{New: newApp}
+	checker := &apps.DeterminismChecker{New: newApp}
 	var previous statemachine.Batch
 	var results []string
 	for i, b := range batches {

@@ -19,7 +19,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -53,7 +52,7 @@ func nameOf(source string) string { return fmt.Sprintf("%x", sha256.Sum256([]byt
 func (l *programLab) propose(source string) error {
 	l.number++
 	op := (&request.Program{From: l.active, Source: source}).AppendOp(nil)
-	session := identity.Signed(l.Config.ClusterID, 0, op)
+	session := request.SignedSession(l.Config.ClusterID, 0, op)
 	g := request.Group{Client: "admin/lab", Session: session, Requests: []request.Request{
 		{Number: l.number, Kind: request.KindConfig, Op: op, ClientTime: request.NoClientTime},
 	}}

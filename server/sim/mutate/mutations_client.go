@@ -165,6 +165,6 @@ var resultMutations = []mutation{
 		}},
 	{id: "c61", what: "a list's pages may show different states", pkg: kvPackage,
 		scenario: "TestALongListShowsOneMoment", says: "the list is a mixture", patches: []patch{
-			{"internal/client/listing/listing.go", "case now != began:", "case now != began && false:"},
+			{"internal/history/mirror/listing.go", "case now != began:", "case now != began && false:"},
 		}},
 }

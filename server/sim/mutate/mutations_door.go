@@ -3,7 +3,7 @@ package main
 func init() { mutations = append(mutations, doorMutations...) }
 
 const (
-	flagsPackage = "internal/cmd/etcdflags"
+	flagsPackage = "internal/frontend/etcdproxy"
 	accessFile   = flagsPackage + "/access.go"
 
 	strangerTest = "TestAStrangerGetsInOnlyIfTheOperatorSaysSo"

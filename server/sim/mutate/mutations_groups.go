@@ -11,7 +11,7 @@ func init() {
 var groupMutations = []mutation{
 	{id: "g11", what: "a write of a group that is sent alone is taken for another request",
 		scenario: "TestAWriteOfAGroupIsRecognisedWhenItIsSentAlone", says: "was denied", patches: []patch{
-			{"internal/protocol/identity/session.go", "case executed == upperHalf(named):", "case false:"},
+			{"internal/protocol/request/session.go", "case executed == upperHalf(named):", "case false:"},
 		}},
 	{id: "g12", what: "the answer for a group lists the writes of other sessions",
 		scenario: "TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare", says: "want each number", patches: []patch{

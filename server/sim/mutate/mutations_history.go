@@ -22,7 +22,7 @@ var historyMutations = []mutation{
 		{writesFile, "return !events.Failed", "return true"},
 	}},
 	{id: "h4", what: "a write gets the organisation that its client has after the batch", pkg: writesPackage, scenario: "TestAWriteKeepsTheOrganisationThatItsClientHadThen", says: "the writes of", patches: []patch{
-		{"internal/replica/register/past.go", "max(p.from, a.Batch+1)", "max(p.from, a.Batch)"},
+		{"internal/replica/clienttable/register_past.go", "max(p.from, a.Batch+1)", "max(p.from, a.Batch)"},
 	}},
 	{id: "h5", what: "f+1 signatures prove a gap in the writes of a key", pkg: "internal/history/signedanswer", scenario: "TestOnlyAQuorumProvesAGapInTheWritesOfAKey", says: "want 3", patches: []patch{
 		{"internal/history/signedanswer/signedanswer.go", "lost := a.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES &&", "lost := paged &&"},
