@@ -29,7 +29,7 @@ linters:
             - {pkg: crypto/rand, desc: *pure}
             - {pkg: github.com/pbft-go/pbft/config, desc: *pure}
             - {pkg: github.com/pbft-go/pbft/gen, desc: *pure}
-            - {pkg: github.com/pbft-go/pbft/wire, desc: *pure}
+            - {pkg: github.com/pbft-go/pbft/internal/wire, desc: *pure}
             - {pkg: log, desc: *pure}
             - {pkg: math/rand, desc: *pure}
             - {pkg: net, desc: *pure}
@@ -71,14 +71,14 @@ linters:
     rules:
       - path: _test\.go
         linters: [dupl, funlen, revive, unparam]
-      - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations.*\.go # frozen texts, and quotations of source lines
+      - path: internal/protocol/rules/(v0/)?texts\.go|server/internal/sim/mutate/mutations.*\.go # frozen texts, and quotations of source lines
         linters: [lll]
       # Package private reaches these embedded fields through an unexported method.
       - text: '(options|client|session|expiry|meter|keys)Part is unused'
         linters: [unused]
-      - path-except: server/consensus/
+      - path-except: server/internal/consensus/
         linters: [forbidigo]
-      - path: server/consensus/(assert|.*_test)\.go
+      - path: server/internal/consensus/(assert|.*_test)\.go
         linters: [forbidigo]
 
 issues: # all of them, not the first few of a kind

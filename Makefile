@@ -35,10 +35,10 @@ race: ## run the quick tests of concurrent code under the race detector
 lint: ## run gofmt, buf lint and golangci-lint, which includes go vet
 	bash .ci/run format proto lint
 
-generate: ## regenerate gen, docs/api and wire/descriptor from proto
+generate: ## regenerate gen, docs/api and server/internal/descriptor from proto
 	rm -f gen/pbft/v1/*.pb.go gen/pbft/v1/*.pb.gw.go
 	$(BUF) generate
-	$(BUF) build --as-file-descriptor-set --exclude-imports -o wire/descriptor/pbft.binpb
+	$(BUF) build --as-file-descriptor-set --exclude-imports -o server/internal/descriptor/pbft.binpb
 
 breaking: ## check that the changelog lists every break of the latest release's API, in protobuf, Go and the libraries
 	bash .ci/run breaking
@@ -53,10 +53,10 @@ explore: ## look for new faults for about half an hour, as CI does every night; 
 	DAY=$(DAY) bash .ci/run explore
 
 sim: ## simulate SEEDS=20000 clusters starting at seed FIRST=0, or run for a time with FOR=10m; READS=1 selects the seeds with liars and reads
-	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
+	go run ./server/internal/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
 
 mutations: ## disable each safety rule in turn, and check that the simulator or a named test notices
-	go run ./server/sim/mutate
+	go run ./server/internal/sim/mutate
 
 faults: ## kill, stop and cut off real replicas under load (needs Linux and root)
 	go -C tools run ./faults

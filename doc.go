@@ -24,5 +24,5 @@
 //
 // The other packages are the implementation, as their summaries say. Their exported names keep working, but you should
 // need only [github.com/pbft-go/pbft/server/execution.NewStore] and the types that the packages above mention. To learn
-// the protocol from the code, begin with [github.com/pbft-go/pbft/server/consensus].
+// the protocol from the code, begin with [github.com/pbft-go/pbft/server/internal/consensus].
 package pbft

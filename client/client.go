@@ -4,8 +4,8 @@ package main
 import (
 	"os"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/pbft"
+	"github.com/pbft-go/pbft/client/command"
+	"github.com/pbft-go/pbft/internal/cli"
 )
 
-func main() { os.Exit(pbft.Main(cli.As(os.Args[0], "client", "server"))) }
+func main() { os.Exit(command.Main(cli.As(os.Args[0], "client", "server"))) }

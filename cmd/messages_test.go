@@ -34,7 +34,7 @@ var (
 	// notForUsers matches the paths of tests, tools and generated files, and of the pages that describe earlier releases
 	// or quote the bytes of formats.
 	notForUsers = regexp.MustCompile(`(^|/)(\.\w.*|testdata|tests?|node_modules|dist|bin|build)$|[_.]test\.\w+$|` +
-		`^(api|gen|tools|server/sim|internal/testing|docs/(api|(upgrade|commands|encoding|log-format)\.md))$`)
+		`^(api|gen|tools|server/internal/sim|internal/testing|docs/(api|(upgrade|commands|encoding|log-format)\.md))$`)
 	textFile = regexp.MustCompile(`\.(md|ya?ml|json|js|ts|py|html|proto|service)$`)
 	verb     = regexp.MustCompile(`%[-+#.\d]*(?:\[(\d+)\])?[a-zA-Z%]`)
 )

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/demo"
-	"github.com/pbft-go/pbft/internal/cmd/pbft"
-	"github.com/pbft-go/pbft/internal/cmd/pbftd"
-	"github.com/pbft-go/pbft/internal/cmd/standalone"
+	pbft "github.com/pbft-go/pbft/client/command"
+	"github.com/pbft-go/pbft/cmd/internal/demo"
+	"github.com/pbft-go/pbft/cmd/internal/standalone"
+	"github.com/pbft-go/pbft/internal/cli"
+	pbftd "github.com/pbft-go/pbft/server/command"
 )
 
 var update = flag.Bool("update", false, "rewrite docs/commands.md")

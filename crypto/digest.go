@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 
-	"github.com/pbft-go/pbft/crypto/sha256pair"
+	"github.com/pbft-go/pbft/crypto/internal/sha256pair"
 )
 
 // Digest is a SHA-256 digest. The zero digest means "none": no known input hashes to

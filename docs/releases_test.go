@@ -59,7 +59,7 @@ func TestTheCommandsAndLibrariesHaveTheVersionOfTheLatestRelease(t *testing.T) {
 		version += ".0"
 	}
 	for file, format := range map[string]string{
-		"internal/cmd/cli/release.go":    "latestRelease = %q",
+		"internal/cli/release.go":        "latestRelease = %q",
 		"client/python/pyproject.toml":   "version = %q",
 		"client/typescript/package.json": `"version": %q`,
 	} {

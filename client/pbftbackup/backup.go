@@ -24,8 +24,8 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // Options adjust how a backup is taken or verified. The zero value is ready to use.

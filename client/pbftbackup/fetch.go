@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/client/internal/clusterview"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/backup"
 )

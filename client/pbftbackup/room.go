@@ -4,8 +4,8 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // A room limits the number of bytes and clients that the rest of a backup may contain. The pieces of a backup can be

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/client/internal/clusterview"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/client/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 

@@ -1,8 +1,8 @@
 package pbftclient
 
 import (
-	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/client/internal/clusterview"
+	"github.com/pbft-go/pbft/client/internal/health"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 

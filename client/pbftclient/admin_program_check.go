@@ -3,8 +3,8 @@ package pbftclient
 import (
 	"fmt"
 
-	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/script"
+	"github.com/pbft-go/pbft/server/program"
 )
 
 // This file compiles proposed programs, because their authors may not have. The replicas must never be asked to try a
@@ -12,7 +12,7 @@ import (
 
 // warnings returns what an approver must know about the source.
 func (d *Deployment) warnings() (lines []string) {
-	if err := app.Check(d.Source, d.Language); err != nil { // The error may contain words that the author has chosen.
+	if err := program.Check(d.Source, d.Language); err != nil { // The error may contain words that the author has chosen.
 		return []string{fmt.Sprintf("warning: the program is not valid: %.200q", err.Error())}
 	}
 
@@ -25,7 +25,7 @@ func (d *Deployment) warnings() (lines []string) {
 // checkApproval returns a *RejectedError if the program must not be approved. With force, it accepts ambiguous
 // indentation in a language that does.
 func (d *Deployment) checkApproval(force bool) error {
-	if err := app.Check(d.Source, d.Language); err != nil {
+	if err := program.Check(d.Source, d.Language); err != nil {
 		return &RejectedError{Reason: fmt.Sprintf("nothing was approved, because the program is not valid:\n%v", err)}
 	}
 

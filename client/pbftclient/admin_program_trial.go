@@ -11,12 +11,12 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/client/internal/clusterview"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/program"
 )
 
 // This file has the replicas try the upgrade of a program before it is proposed, so that nobody is asked to approve one
@@ -77,10 +77,10 @@ func (p *Plan) tryUpgrade(ctx context.Context, view *clusterview.View) {
 	}
 
 	d := p.Program
-	if app.LacksUpgrade(d.Source, d.Language) {
+	if program.LacksUpgrade(d.Source, d.Language) {
 		return
 	}
-	if err := app.Check(d.Source, d.Language); err != nil && app.CheckLanguage(d.Language) == nil {
+	if err := program.Check(d.Source, d.Language); err != nil && program.CheckLanguage(d.Language) == nil {
 		reject("the program cannot become active", fmt.Sprintf("it is not valid: %.200q", err.Error()))
 		return
 	}
@@ -102,7 +102,7 @@ func (p *Plan) tryUpgrade(ctx context.Context, view *clusterview.View) {
 // It never refuses, because the cause may be gone by the last approval.
 func (adm *admin) warnOfUpgrade(ctx context.Context, p *Plan) {
 	d := p.Program
-	if d == nil || p.Proposal.State != ProposalOpen || p.refusal != nil || app.LacksUpgrade(d.Source, d.Language) {
+	if d == nil || p.Proposal.State != ProposalOpen || p.refusal != nil || program.LacksUpgrade(d.Source, d.Language) {
 		return
 	}
 

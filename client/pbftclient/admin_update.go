@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pbft-go/pbft/client/internal/clusterview"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 

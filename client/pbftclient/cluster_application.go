@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/client/internal/clusterview"
+	"github.com/pbft-go/pbft/client/internal/privateapi"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/privateapi"
 )
 
 // A cluster's application never changes. A client with a key learns its name when it confirms the members, and any

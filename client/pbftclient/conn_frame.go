@@ -3,7 +3,7 @@ package pbftclient
 import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // A frame is a message under construction. Its slices are reused for the next message.

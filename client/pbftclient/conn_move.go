@@ -6,7 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // When the primary changes, all clients of a crowd lose their one stream at the same moment. If each of them returned

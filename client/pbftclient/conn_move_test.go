@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cluster/membership"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // callingRoll returns a client of four replicas that has lost replica 0, and has begun a roll call through replica 1.

@@ -3,7 +3,7 @@ package pbftclient
 import (
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // A request does not wait until its session is open at the backups. It can therefore be executed at a backup that has

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cluster/membership"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // A client starts with a stream to every replica, and receives a ticket on each. It may then keep only its

@@ -3,7 +3,7 @@ package pbftclient
 import (
 	"slices"
 
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // A query ends once enough replicas have answered, so the remaining answers may arrive during the next query

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // outcomeAfter returns what a client reports about request 7 of session 5, once three replicas have sent each reply.

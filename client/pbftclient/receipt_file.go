@@ -6,7 +6,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // MaxReceipt is the maximum size of a receipt in JSON, in bytes. It is large enough for the JSON form of the largest

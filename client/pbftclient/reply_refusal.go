@@ -6,8 +6,8 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/replies"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/protocol/replies"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // maxReason is the length to which the text of a refusal is truncated, in bytes.

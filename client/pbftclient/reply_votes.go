@@ -1,9 +1,9 @@
 package pbftclient
 
 import (
-	"github.com/pbft-go/pbft/internal/client/replies"
+	"github.com/pbft-go/pbft/internal/protocol/replies"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // vote counts a reply for an outstanding request whose votes are being collected individually (see

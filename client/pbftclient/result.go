@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/pbft-go/pbft/client/internal/clusterview"
+	"github.com/pbft-go/pbft/client/internal/privateapi"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestOneStreamIsRarelyCheckedUntilSomethingIsDue(t *testing.T) {

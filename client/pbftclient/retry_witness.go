@@ -3,7 +3,7 @@ package pbftclient
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/internal/client/replies"
+	"github.com/pbft-go/pbft/internal/protocol/replies"
 )
 
 // A client that the primary has kept waiting sends copies of its requests to one backup, which times them, and involves

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/client/replies"
+	"github.com/pbft-go/pbft/internal/protocol/replies"
 )
 
 // A window holds a session's outstanding requests in a ring buffer, indexed by number. All of their numbers fit

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/pbft-go/pbft/internal/client/replies"
+	"github.com/pbft-go/pbft/internal/protocol/replies"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 

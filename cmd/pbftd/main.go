@@ -5,13 +5,13 @@ package main
 import (
 	"os"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/demo"
-	"github.com/pbft-go/pbft/internal/cmd/pbftd"
-	"github.com/pbft-go/pbft/internal/cmd/standalone"
+	"github.com/pbft-go/pbft/cmd/internal/demo"
+	"github.com/pbft-go/pbft/cmd/internal/standalone"
+	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/server/command"
 )
 
 func main() {
 	names := cli.As(os.Args[0], "cmd/pbftd", "cmd/pbft")
-	os.Exit(pbftd.Main(names, standalone.Command(names), demo.Command(names)))
+	os.Exit(command.Main(names, standalone.Command(names), demo.Command(names)))
 }

@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/program"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -42,8 +42,8 @@ func asProgram(tb testing.TB) *contender {
 
 	store := execution.NewStore(crypto.ClusterID{})
 
-	c := &contender{Store: store, Slots: deployment.Slots{Store: store}, app: new(app.App)}
-	c.Want(string(source), app.Language, 1)
+	c := &contender{Store: store, Slots: deployment.Slots{Store: store}, app: new(program.App)}
+	c.Want(string(source), program.Language, 1)
 	c.Activate(1)
 	return c
 }

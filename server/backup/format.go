@@ -14,8 +14,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // A file begins with magic, followed by the two-byte version of its format.

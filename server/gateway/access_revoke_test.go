@@ -8,10 +8,10 @@ import (
 	"google.golang.org/grpc/codes"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 func TestAStreamHearsNothingAfterTheBatchThatReplacedItsKey(t *testing.T) {

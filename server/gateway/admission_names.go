@@ -1,6 +1,6 @@
 package gateway
 
-import "github.com/pbft-go/pbft/server/consensus"
+import "github.com/pbft-go/pbft/server/internal/consensus"
 
 // A Backend that is not a replica cannot import the core, so these are the names that it needs in order to take groups.
 type (

@@ -5,8 +5,8 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // signsOutcomes reports whether the cluster signs SUBJECT_OUTCOME and SUBJECT_PROGRESS. A client without a key can be

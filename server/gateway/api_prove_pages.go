@@ -8,8 +8,8 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/replica/cputime"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/cputime"
 )
 
 // This file decides when a question about a feed is answered, and where its page ends (docs/internals/mirror.md).

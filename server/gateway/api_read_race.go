@@ -4,7 +4,7 @@ import (
 	"context"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
 // racesWithWrites reports whether correct signers may disagree on a question because they answer it at different times.

@@ -9,8 +9,8 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/cputime"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/cputime"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // rehearsalService implements pbftv1.RehearsalServiceServer.

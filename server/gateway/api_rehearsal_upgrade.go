@@ -9,7 +9,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/cputime"
+	"github.com/pbft-go/pbft/server/internal/cputime"
 )
 
 // The trial of an upgrade holds up execution for as long as its fuel lasts, and one administrator can ask for it

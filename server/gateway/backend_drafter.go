@@ -3,7 +3,7 @@ package gateway
 import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
 // A Drafter is a backend that works out answers for the gateway to sign.

@@ -21,9 +21,9 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/base/ingress"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/net/ingress"
+	"github.com/pbft-go/pbft/internal/wire"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // withDetails builds a status error. WithDetails fails only for details that cannot be

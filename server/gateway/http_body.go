@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/base/ingress"
+	"github.com/pbft-go/pbft/internal/net/grpclimit"
+	"github.com/pbft-go/pbft/internal/net/ingress"
 )
 
 // readBody reads a body of at most limit bytes, decompresses it if necessary, and counts it in l. On failure it

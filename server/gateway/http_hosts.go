@@ -15,7 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/base/httpguard"
+	"github.com/pbft-go/pbft/internal/net/httpguard"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 

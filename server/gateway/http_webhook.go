@@ -20,10 +20,10 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/pbft-go/pbft/internal/base/httpguard"
+	"github.com/pbft-go/pbft/internal/net/httpguard"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // These limits apply to webhooks, the POSTs to reply URLs. A slow or dead host blocks only its own workers and its own

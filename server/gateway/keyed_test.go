@@ -14,11 +14,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/net/grpclimit"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/auth"
+	"github.com/pbft-go/pbft/server/internal/auth"
 )
 
 // A guardedPort is a port with TLS whose clients have keys. Its HTTP client presents no key.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/evict"
-	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/net/grpclimit"
 )
 
 // These limits bound what gRPC holds for all connections; see grpclimit.Limits. Strangers may hold as many bytes in

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/net/grpclimit"
 )
 
 // A few kilobytes of gzip can decompress to megabytes, which then have to be parsed. Strangers may cause such work only

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/auth"
+	"github.com/pbft-go/pbft/server/internal/auth"
 )
 
 // The limit on an address's handshakes is meant for strangers, but every caller is one until its handshake is over. So

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"github.com/pbft-go/pbft/internal/replica/cputime"
+	"github.com/pbft-go/pbft/server/internal/cputime"
 )
 
 // A callRate shares a number of calls per second among callers, by charging each call the same part of a second.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 func TestOnlyAFewOfManyLateCallersAskAllReplicasUnlessRepliesAreMissing(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"math"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/ingress"
+	"github.com/pbft-go/pbft/internal/net/ingress"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // replicaRole is the role of a replica's gateway. Its longer methods are in the files of their subjects.

@@ -20,14 +20,14 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/base/httpguard"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/net/grpclimit"
+	"github.com/pbft-go/pbft/internal/net/httpguard"
+	"github.com/pbft-go/pbft/internal/net/oneport"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/server/auth"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/wire"
-	"github.com/pbft-go/pbft/wire/oneport"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/internal/wire"
+	"github.com/pbft-go/pbft/server/internal/auth"
 )
 
 // messageBytes is the size limit for received gRPC messages, unless max_batch_bytes requires more. It equals gRPC's

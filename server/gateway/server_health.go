@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/wire/descriptor"
+	"github.com/pbft-go/pbft/server/internal/descriptor"
 )
 
 // watchInterval is the interval at which watch polls for changes that are not reported through Changed, such as changes

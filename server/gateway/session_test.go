@@ -9,7 +9,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestOnlyTheSameOperationGetsTheStoredOutcome(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestOnlyStreamsThatMayWriteAreACrowdForAWriter(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestSessionIsOpenOnFewStreams(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestARollCallWakesItsClientOnceAQuorumHasAnswered(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/zip215"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // maxProofs is how many times per second a replica gathers signatures. It signs twice as often for each peer, so that

@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/pbft"
-	server "github.com/pbft-go/pbft/internal/cmd/pbftd"
-	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/client/command"
+	"github.com/pbft-go/pbft/internal/cli"
+	server "github.com/pbft-go/pbft/server/command"
+	"github.com/pbft-go/pbft/server/internal/apps"
 )
 
 // asProgram is the environment variable that names the program which a copy of this test is to run.
@@ -24,7 +24,7 @@ const asProgram = "PBFT_TEST_AS_PROGRAM"
 func TestNoProgramCanDumpItsKeys(t *testing.T) {
 	names := cli.As("pbft", "cmd/pbft", "cmd/pbftd")
 	programs := map[string]func() int{
-		"pbft":             func() int { return pbft.Main(names) },
+		"pbft":             func() int { return command.Main(names) },
 		"pbftd":            func() int { return server.Main(names) },
 		"a user's program": func() int { return server.MainWith(apps.Builtin[0]) },
 	}

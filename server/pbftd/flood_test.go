@@ -19,11 +19,11 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/internal/etcd"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -196,7 +196,7 @@ func BenchmarkBesideAnEtcdFlood(b *testing.B) {
 		{name: "counts", op: ranges, each: 8, reads: true},
 	} {
 		b.Run(f.name, func(b *testing.B) {
-			c := replicatest.StartApp(b, app.New, replicatest.Options{Keys: true})
+			c := replicatest.StartApp(b, etcd.New, replicatest.Options{Keys: true})
 			light := c.Client("light")
 			for some := range slices.Chunk(puts, 10_000) {
 				must(light.Submit(b.Context(), []byte(txn(some...))))

@@ -1,7 +1,7 @@
 // Package pbftd builds a complete server program around your application:
 //
 //	func main() {
-//		pbftd.Main(pbftd.Application{
+//		command.Main(command.Application{
 //			Name: "ledger",
 //			New:  func() statemachine.StateMachine { return ledger.New() },
 //		})
@@ -17,8 +17,8 @@ package pbftd
 import (
 	"os"
 
-	"github.com/pbft-go/pbft/internal/cmd/pbftd"
-	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/server/command"
+	"github.com/pbft-go/pbft/server/internal/apps"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -41,5 +41,5 @@ type Application struct {
 // Main runs the command line in os.Args, and then ends the process with one of the exit codes that "help all"
 // lists.
 func Main(app Application) {
-	os.Exit(pbftd.MainWith(apps.App(app)))
+	os.Exit(command.MainWith(apps.App(app)))
 }

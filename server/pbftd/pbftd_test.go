@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/pbft"
+	"github.com/pbft-go/pbft/client/command"
+	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/server/pbftd"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	case "spinner":
 		pbftd.Main(pbftd.Application{Name: "spinner", New: func() statemachine.StateMachine { return spinner{} }})
 	case "pbft":
-		os.Exit(pbft.Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd")))
+		os.Exit(command.Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd")))
 	case "mistaken":
 		pbftd.Main(pbftd.Application{Name: "mistaken", New: func() statemachine.StateMachine { return mistaken{} }})
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/internal/replica/apps"
-	"github.com/pbft-go/pbft/internal/replica/orderedread"
+	"github.com/pbft-go/pbft/server/internal/apps"
+	"github.com/pbft-go/pbft/server/internal/execution/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

@@ -11,16 +11,16 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/replica/apps"
-	"github.com/pbft-go/pbft/internal/replica/replay"
-	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/apps"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/replay"
+	"github.com/pbft-go/pbft/server/internal/setup"
+	"github.com/pbft-go/pbft/server/internal/storage"
+	"github.com/pbft-go/pbft/server/internal/storage/file"
+	"github.com/pbft-go/pbft/server/internal/storage/wal"
 	"github.com/pbft-go/pbft/server/statemachine"
-	"github.com/pbft-go/pbft/server/storage"
-	"github.com/pbft-go/pbft/server/storage/file"
-	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
 // disk is the replica's open data directory.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/storage"
 )
 
 // An empty data directory looks the same on a cluster's first day as after a lost disk. The right to found a cluster

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/platform"
-	"github.com/pbft-go/pbft/server/storage/file"
+	"github.com/pbft-go/pbft/server/internal/storage/file"
 )
 
 // A disk that is not mounted yet looks like one that was lost. A replica that rejoined on the bare mount point would

@@ -8,11 +8,11 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/gateway"
-	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/storage"
 )
 
 // A full disk halts its replica, and identical replicas fill their disks at the same time. Each replica therefore

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/apps"
-	"github.com/pbft-go/pbft/internal/replica/replay"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/internal/apps"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/replay"
+	"github.com/pbft-go/pbft/server/internal/storage"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
-	"github.com/pbft-go/pbft/server/storage"
 )
 
 // lines counts log lines by their message.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/setup"
+	"github.com/pbft-go/pbft/server/internal/storage"
 )
 
 // A process has no part in an epoch if its replica was removed, was given a key that the process lacks, or has moved to

@@ -10,10 +10,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/transport"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/setup"
+	"github.com/pbft-go/pbft/server/internal/transport"
 )
 
 // The members, their addresses and keys, and the agreed values can change with each epoch while the replica is running

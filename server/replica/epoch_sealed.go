@@ -4,13 +4,13 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/replica/apps"
-	"github.com/pbft-go/pbft/internal/replica/seals"
-	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/apps"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/seals"
+	"github.com/pbft-go/pbft/server/internal/setup"
+	"github.com/pbft-go/pbft/server/internal/storage"
 	"github.com/pbft-go/pbft/server/statemachine"
-	"github.com/pbft-go/pbft/server/storage"
 )
 
 // An epoch that follows a seal or a restore begins with the state that a quorum has voted for in the configuration.

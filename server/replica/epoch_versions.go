@@ -3,7 +3,7 @@ package replica
 import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/server/internal/apps"
 )
 
 // A replica never runs under versions that its server does not support. The engine refuses to open such a state, and

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/replica/setup"
+	"github.com/pbft-go/pbft/server/internal/setup"
 )
 
 // TestAFoundersNextKeyMayHaveEitherName covers a replica whose key file has no index in its name,

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 func TestEmptyRequestsAreChargedForTheirMemory(t *testing.T) {

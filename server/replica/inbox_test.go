@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/driver"
 )
 
 func TestSmallFramesAreChargedForTheirMemory(t *testing.T) {

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/cli/demofault"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/demofault"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
 )
 
 // This file makes a lying primary keep clients' requests from its own core for a while. In all other respects it

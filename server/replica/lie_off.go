@@ -5,8 +5,8 @@ package replica
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
 )
 
 // lying is true only in the test build with the tag liar, whose replicas can misbehave in any cluster (lie_on.go). No

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
 )
 
 // A liar makes a replica in a test build misbehave in one way, which the environment variable PBFT_LIE selects:
@@ -39,7 +39,7 @@ import (
 //
 // If PBFT_LIE_CUE is set, the replica behaves well until a file exists whose name is that value followed by its index.
 //
-// The simulator has a counterpart of each of these (server/sim/liar.go).
+// The simulator has a counterpart of each of these (server/internal/sim/liar.go).
 type liar struct {
 	demoLiar
 	flooded uint64 // flooded counts the requests that "flood" has sent.

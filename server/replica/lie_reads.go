@@ -5,9 +5,9 @@ package replica
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
 )
 
 // The lie "reads" takes two replicas out of every read's quorum. The liar answers no reads itself, and raises the read

@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/keytable"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/execution/keytable"
 )
 
 // A capacity says how close the replicated state is to its limits at the moment.

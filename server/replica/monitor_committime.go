@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // commitClock measures the time from accepting a batch to committing it. Only the event loop may call note.

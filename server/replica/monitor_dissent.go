@@ -18,9 +18,9 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/evidence"
-	"github.com/pbft-go/pbft/internal/replica/monitor"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/storage/file"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/monitor"
+	"github.com/pbft-go/pbft/server/internal/storage/file"
 )
 
 // dissenters is what a replica holds against its peers (docs/dissent.md).

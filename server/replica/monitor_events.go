@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // eventLog counts and logs the core's events. Except for changes of status, it logs at most one line per logInterval

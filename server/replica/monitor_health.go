@@ -10,8 +10,8 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // minStallTimeout is the lower bound of stallTimeout. It is longer than a normal view change or a pause on a busy

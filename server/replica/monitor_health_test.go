@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/replica/apps"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/apps"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

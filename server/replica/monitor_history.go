@@ -3,7 +3,7 @@ package replica
 import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/archive"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // expected returns the batches that some replica should have. A history may rightly begin late after a trim, or after a

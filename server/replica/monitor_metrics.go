@@ -11,11 +11,11 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/transport"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/transport"
 )
 
 // askTimeout bounds how long a scrape waits for the event loop, and separately how long it waits for the executor. If

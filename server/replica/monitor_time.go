@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // timeAhead returns how far the agreed time is ahead of this replica's clock, or 0 if the permitted drift of the

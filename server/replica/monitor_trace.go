@@ -4,8 +4,8 @@ import (
 	"context"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/replica/monitor"
-	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/monitor"
 )
 
 // Trace returns the requested parts of the replica's record of recent messages.

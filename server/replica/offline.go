@@ -4,8 +4,8 @@ import (
 	"io"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/replica/offline"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/offline"
 )
 
 // The functions in this file work on the data of replicas that are not running.

@@ -14,10 +14,10 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/server/execution/merkle"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/internal/execution/merkle"
 )
 
 // contents is what the users of a cluster can see of its data, in a form that does not depend on the rules.

@@ -26,9 +26,9 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/internal/wire"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/replica"
-	"github.com/pbft-go/pbft/wire"
 )
 
 // A keyedSample is an archive with the files of a cluster with keys. testdata/released/README.md

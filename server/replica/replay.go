@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/replica/replay"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/replay"
+	"github.com/pbft-go/pbft/server/internal/storage"
 )
 
 // A replica must give the same answers after a restart as it did before. After a graceful stop, it applies the saved

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/server/gateway"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // A replica whose state may be wrong serves nothing that is derived from that state. Only the executor has the state,

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // doForPrograms executes the commands that only the vectors of programs need.

@@ -10,9 +10,9 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/server/gateway"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/internal/driver"
 )
 
 var _ gateway.Drafter = served{}

@@ -4,8 +4,8 @@ import (
 	"sync"
 
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // notedFloorsPerAsker is the number of places for one replica's questions. A question's id selects its place, and it

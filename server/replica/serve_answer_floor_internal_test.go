@@ -3,8 +3,8 @@ package replica
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 func TestOnlyAFurtherAttemptAtTheSameReadKeepsItsFloor(t *testing.T) {

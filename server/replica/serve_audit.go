@@ -8,7 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // Acts implements gateway.Auditor.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/gateway"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // Answers such as "this key is unknown" and "this request was not executed" can be trusted only if they come from a

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/server/gateway"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // draftDated completes the draft of a dated receipt. It runs on the executor.

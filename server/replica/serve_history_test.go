@@ -10,8 +10,8 @@ import (
 
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/gateway"
+	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
 // withHistory calls f on a fake clock, with a replica that has executed one batch.

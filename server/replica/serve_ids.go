@@ -3,8 +3,8 @@ package replica
 import (
 	"context"
 
-	"github.com/pbft-go/pbft/internal/replica/clienttable"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/execution/clienttable"
 )
 
 // IDsFrom returns up to limit client ids that belong to the same name as first, starting at first. It also returns the

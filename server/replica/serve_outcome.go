@@ -10,11 +10,11 @@ import (
 
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/search"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/gateway"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/search"
 )
 
 // outcomeSearch is how long one question may search the history. Together with the gateway's limit on questions per

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // A caller shortens the search for its request by naming a batch that was executed before the request existed. But a

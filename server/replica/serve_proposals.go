@@ -7,7 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // Proposals returns the administrators' proposals. Those that have taken effect are included only if enacted is true.

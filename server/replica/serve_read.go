@@ -5,11 +5,11 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/cputime"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/internal/wire"
 	"github.com/pbft-go/pbft/server/gateway"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/cputime"
+	"github.com/pbft-go/pbft/server/internal/driver"
 )
 
 // This file serves reads without ordering them (extensions.md section 10). Reads bypass the event loop, which only

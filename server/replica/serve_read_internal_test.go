@@ -5,14 +5,14 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/wire"
+	"github.com/pbft-go/pbft/server/internal/cputime"
+	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/execution"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
-	"github.com/pbft-go/pbft/wire"
 )
 
 // endless is a stepper that never finishes. Its result has a byte for each step.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/gateway"
+	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
 // Rehearse returns what the administrative operation op, signed by signer, would do if it were executed now.

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/protocol/tenancy"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

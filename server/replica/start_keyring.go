@@ -10,9 +10,9 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/setup"
+	"github.com/pbft-go/pbft/server/internal/storage"
 )
 
 // NextKey is the suffix of the file that holds a replica's next key. It is appended to the name of the current key

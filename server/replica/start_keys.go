@@ -4,9 +4,9 @@ import (
 	"crypto/ed25519"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/server/auth"
-	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/internal/auth"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/setup"
 )
 
 // isRetired reports whether a key once belonged to a replica of the cluster, and no longer does.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
-	"github.com/pbft-go/pbft/server/message"
-	"github.com/pbft-go/pbft/server/transport"
+	"github.com/pbft-go/pbft/internal/protocol/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/transport"
 )
 
 // stopTimeout bounds how long a stopping replica waits for calls in progress.

@@ -14,14 +14,14 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/setup"
-	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/setup"
+	"github.com/pbft-go/pbft/server/internal/storage"
+	"github.com/pbft-go/pbft/server/internal/storage/state"
 	"github.com/pbft-go/pbft/server/statemachine"
-	"github.com/pbft-go/pbft/server/storage"
-	"github.com/pbft-go/pbft/server/storage/state"
 )
 
 // saves is a data directory whose state was saved after batches 4 and 8.

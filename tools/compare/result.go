@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/version"
 
-	"github.com/pbft-go/pbft/internal/cmd/plot"
+	"github.com/pbft-go/pbft/internal/cli/plot"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 

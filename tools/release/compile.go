@@ -13,7 +13,7 @@ import (
 )
 
 // versionPackage is the package whose variables hold the version of a release build.
-const versionPackage = "github.com/pbft-go/pbft/internal/cmd/cli"
+const versionPackage = "github.com/pbft-go/pbft/internal/cli"
 
 // mainPackages returns the commands for the target. On Windows the server is only for trials, so a release omits it.
 func (t target) mainPackages() []string {

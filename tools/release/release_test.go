@@ -17,7 +17,7 @@ import (
 const (
 	smallMain = `package main
 
-import "github.com/pbft-go/pbft/internal/cmd/cli"
+import "github.com/pbft-go/pbft/internal/cli"
 
 func main() { println(cli.Version()) }
 `
@@ -61,7 +61,7 @@ func enterRepository(t *testing.T) (dir string) {
 	t.Chdir(dir)
 	for name, text := range map[string]string{
 		"go.mod": "module github.com/pbft-go/pbft\n", "LICENSE": "terms\n",
-		"cmd/pbft/main.go": smallMain, "cmd/pbftd/main.go": smallMain, "internal/cmd/cli/cli.go": smallCLI,
+		"cmd/pbft/main.go": smallMain, "cmd/pbftd/main.go": smallMain, "internal/cli/cli.go": smallCLI,
 	} {
 		check(t, os.MkdirAll(filepath.Dir(name), 0o755))
 		check(t, os.WriteFile(name, []byte(text), 0o644))

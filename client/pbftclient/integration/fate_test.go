@@ -13,8 +13,8 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/internal/wire"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
-	"github.com/pbft-go/pbft/wire"
 )
 
 func session(t *testing.T, k *pbftclient.Client, id string) *pbftclient.Session {

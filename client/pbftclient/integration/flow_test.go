@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestTheClusterIsTheOneThatMoreThanFReplicasName(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/internal/wire"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
-	"github.com/pbft-go/pbft/wire"
 )
 
 // oneMove is the work that a client causes by moving its stream.

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestATimeoutSaysWhyTheReplicasAcceptNothing(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestAReplicaThatIsSendingIsAwaitedOnceButAvoidedIfItWithholdsTheResult(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestAnEndlessTransferProlongsAReadOnlyIfACorrectReplicaIsLateToo(t *testing.T) {

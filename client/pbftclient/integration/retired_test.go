@@ -13,17 +13,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/internal/privateapi"
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/internal/wire"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
-	"github.com/pbft-go/pbft/wire"
 )
 
 // A retirement takes the keys of replicas 1 and 2 out of a cluster, while a client hears nothing from replicas 0 and 3.

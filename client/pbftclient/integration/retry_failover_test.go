@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // A frozen primary keeps its connections, so only the other replicas' new view shows that a request is lost.

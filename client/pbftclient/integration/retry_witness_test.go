@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 func TestAClientThatWasKeptWaitingShowsItsRequestsToOneBackup(t *testing.T) {

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from pbft_client import Config, ConfigError, Key, Replica
 
-SAMPLES = Path(__file__).parents[3] / "config/testdata/samples"
+SAMPLES = Path(__file__).parents[3] / "internal/cluster/config/testdata/samples"
 A, B = (f"MCowBQYDK2VwAyEA{letter * 42}A=" for letter in "ab")
 FILE = f"""
 cluster_id: {"1" * 64}

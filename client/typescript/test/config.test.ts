@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { DEFAULT_MAX_DRIFT, DEFAULT_VIEW_CHANGE_TIMEOUT } from "../src/config.js";
 import { ConfigError, loadConfig, parseConfig, parseKey } from "../src/node.js";
 
-const SAMPLES = "../../config/testdata/samples";
+const SAMPLES = "../../internal/cluster/config/testdata/samples";
 
 const a = `MCowBQYDK2VwAyEA${"a".repeat(42)}A=`;
 const b = `MCowBQYDK2VwAyEA${"b".repeat(42)}A=`;

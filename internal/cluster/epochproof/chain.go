@@ -17,7 +17,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
 // A Chain holds proofs that epochs began, sorted by epoch. It keeps those that changed the settings or the

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
 // epochOf returns an epoch with the given settings, in which all replicas vote except for the newcomers.

@@ -3,7 +3,7 @@ package founding
 import (
 	"fmt"
 
-	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 

@@ -17,8 +17,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 )
 
 func TestAFileWithSeveralAdministratorsFoundsOnlyIfItNamesTheirQuorum(t *testing.T) {

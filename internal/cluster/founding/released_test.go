@@ -16,7 +16,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
@@ -50,7 +50,7 @@ func releasedFiles(t *testing.T) map[string][]byte {
 		noError(t, f.Close())
 	}
 
-	files["0.1-effective.yaml"], err = os.ReadFile("../../../config/testdata/released.yaml")
+	files["0.1-effective.yaml"], err = os.ReadFile("../config/testdata/released.yaml")
 	noError(t, err)
 	return files
 }

@@ -8,7 +8,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 )
 
 // firstDefaults holds the default with which each key was first released. A fingerprint covers the settings that differ

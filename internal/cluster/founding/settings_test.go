@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 )
 
 func TestEveryKeyHasAFirstDefault(t *testing.T) {

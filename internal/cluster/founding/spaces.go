@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/protocol/rules/v0"
 	"github.com/pbft-go/pbft/internal/protocol/tenancy"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
-	"github.com/pbft-go/pbft/wire/oneport"
+	"github.com/pbft-go/pbft/internal/net/oneport"
 )
 
 const (

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/net/tcp"
 )
 
 // An Endpoint tells a client how to reach the public port of one replica.

@@ -11,7 +11,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/internal/base/tcp"
+	"github.com/pbft-go/pbft/internal/net/tcp"
 )
 
 // silencePatience is the Patience of a tcp.SilenceCheck. It is longer than between replicas, because the trials of a whole

@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/pbft-go/pbft/internal/base/tcp"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/net/tcp"
 )
 
 // measuring wraps a channel's credentials in order to measure the round trip during the handshake, so that it

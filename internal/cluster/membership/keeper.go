@@ -5,10 +5,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/config"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
 // A Keeper holds the Cluster of a running replica, and advances it with the replica's own

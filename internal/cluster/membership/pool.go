@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver/manual"
 
-	"github.com/pbft-go/pbft/internal/base/tcp"
+	"github.com/pbft-go/pbft/internal/net/tcp"
 )
 
 // A Pool lets the parts of a program share their connections to the replicas, because each new connection costs

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/message"
 )
 
 // rejoinProof returns the proof of an epoch in which replica 3 has rejoined a sealed cluster with an empty disk.

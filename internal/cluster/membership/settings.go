@@ -10,9 +10,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/cluster/config"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
 // readSettings decodes the settings of an epoch. It returns the replicas, and all values other than their addresses.

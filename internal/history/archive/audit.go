@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
 // An Audit compares a history with its tree, in one ascending pass. A Prover needs the later batches first, which a

@@ -3,7 +3,7 @@ package keyhistory
 import (
 	"fmt"
 
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // AppendLines appends one line of JSON for each item (docs/history.md). The lines are printable ASCII.

@@ -3,7 +3,7 @@ package mirror
 import (
 	"fmt"
 
-	"github.com/pbft-go/pbft/wire"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // AppendLines appends one line of JSON for each item (docs/feeds.md). The lines are printable ASCII.

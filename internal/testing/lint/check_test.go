@@ -229,7 +229,7 @@ var (
 // checkDocument reports words in backticks, outside code blocks, that name something that does not exist. It checks:
 //
 //   - Paths in the repository, which it recognises by a top-level directory followed by a slash. A path may contain a
-//     *, may end in /..., :LINE or :SYMBOL, and may continue with a symbol, as in server/consensus.Replica.Step.
+//     *, may end in /..., :LINE or :SYMBOL, and may continue with a symbol, as in server/internal/consensus.Replica.Step.
 //   - Words that stand alone in their backticks and look like a file (timer.go, timer.go:quickRepair) or a declaration
 //     (f(), Type.Member, package.Name or Name).
 //
@@ -285,8 +285,8 @@ func isDeclared(word string, names map[string]bool) bool {
 }
 
 // namesOf returns every name that a document may use. A declaration may be qualified by its directory
-// (server/consensus.Replica.Step), by its package (consensus.Replica.Step) or by its file (replica.go:Step,
-// server/consensus/replica.go:Replica.Step), or it may stand alone (Replica.Step, Step). The set also holds the names
+// (server/internal/consensus.Replica.Step), by its package (consensus.Replica.Step) or by its file (replica.go:Step,
+// server/internal/consensus/replica.go:Replica.Step), or it may stand alone (Replica.Step, Step). The set also holds the names
 // in the proto files and the base names of all files.
 func namesOf(sources []source, root fs.FS) (map[string]bool, error) {
 	names := map[string]bool{}

@@ -21,7 +21,7 @@ type layer struct {
 // layers lists the layers from the bottom up. Test files may import anything.
 var layers = []layer{
 	{"base", 0, []string{".", "crypto/...", "docs", "gen/...", "wire/..."}},
-	{"protocol", 1, []string{"config", "server/message", "server/statemachine/..."}},
+	{"protocol", 1, []string{"config", "internal/protocol/message", "server/statemachine/..."}},
 	{"cluster", 2, nil},
 	{"history", 3, []string{"wire"}},
 	{"etcd", 4, nil},
@@ -30,7 +30,7 @@ var layers = []layer{
 	{"replica", 5, []string{"server/..."}},
 	{"frontend", 6, nil},
 	{"cmd", 7, []string{"client", "cmd/...", "examples/...", "server", "server/pbftd"}},
-	{"testing", 8, []string{"server/perfbudget", "server/replica/replicatest", "server/sim/..."}},
+	{"testing", 8, []string{"server/internal/testing/perfbudget", "server/replica/replicatest", "server/internal/sim/..."}},
 }
 
 // crossings lists the imports that are allowed although the layers forbid them.

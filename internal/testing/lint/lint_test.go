@@ -23,7 +23,7 @@ const root = "../../.."
 
 // deterministic lists the packages in which the same inputs must produce the same effects, byte for byte.
 var deterministic = []string{
-	"internal/client/replies", "internal/replica/flow", "internal/replica/cputime", "server/consensus", "server/message",
+	"internal/protocol/replies", "server/internal/consensus/flow", "server/internal/cputime", "server/internal/consensus", "internal/protocol/message",
 }
 
 func TestTheCoreIsDeterministic(t *testing.T) {
@@ -169,7 +169,7 @@ func production(sources []source, dir string) []source {
 
 // fileMaps lists, for each large package, the file whose comment tells a reader which file holds which subject.
 var fileMaps = []string{
-	"client/pbftclient/client.go", "server/consensus/doc.go", "server/execution/doc.go", "server/gateway/doc.go",
+	"client/pbftclient/client.go", "server/internal/consensus/doc.go", "server/internal/execution/doc.go", "server/gateway/doc.go",
 	"server/replica/replica.go",
 }
 

@@ -17,17 +17,17 @@ import (
 var editors = map[string]string{
 	"client/pbftclient.isComparison":             "it finds lines that its own file has made from the same constant",
 	"server/gateway.adviseRetry":                 "it replaces advice that its package has made from the same constant",
-	"internal/cmd/pbftd.open":                    "its note is needed exactly if the message mentions data_dir",
+	"server/command.open":                        "its note is needed exactly if the message mentions data_dir",
 	"internal/program/script.reword":             parserWords,
 	"internal/program/script.explainSyntaxError": parserWords,
 
 	"internal/cluster/founding.CheckAddress": tidies,
-	"internal/cmd/cli.printHelp":             tidies,
-	"internal/cmd/pbft.once":                 tidies,
-	"internal/cmd/pbft.summarise":            tidies,
-	"internal/cmd/pbft.takeLock":             tidies,
-	"internal/cmd/pbft.withCluster":          tidies,
-	"internal/cmd/pbft.withoutPackage":       tidies,
+	"internal/cli.printHelp":                 tidies,
+	"client/command.once":                    tidies,
+	"client/command.summarise":               tidies,
+	"client/command.takeLock":                tidies,
+	"client/command.withCluster":             tidies,
+	"client/command.withoutPackage":          tidies,
 	"internal/protocol/quorum.Add":           tidies,
 }
 

@@ -113,7 +113,7 @@ func g[M ~map[int]int](m M) {
 
 func TestCheckDocument(t *testing.T) {
 	root := fstest.MapFS{
-		"server/consensus/log.go": {}, "docs/api/pbft.swagger.json": {}, ".git/gone.go": {},
+		"server/internal/consensus/log.go": {}, "docs/api/pbft.swagger.json": {}, ".git/gone.go": {},
 		"proto/a.proto": {Data: []byte(`package pbft.v1;
 
 service Orders {
@@ -131,7 +131,7 @@ enum Status {
 }
 `)},
 	}
-	sources := snippet(t, "server/consensus/log.go", `package consensus
+	sources := snippet(t, "server/internal/consensus/log.go", `package consensus
 const A, Both = 1, 2
 type Log[T any] struct{ Low uint64 }
 type slot struct{ p int }
@@ -146,10 +146,10 @@ func truncate() {}`)
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"paths": "`server/consensus/log.go:12`, `./server/consensus/`, `docs/*/*.json`, `server/...`, " +
-			"`server/consensus/log.go:Log.Append`",
-		"symbols": "`server/consensus.Both`, `server/consensus.Log.Low`, `server/consensus.Log.Append()`, " +
-			"`server/consensus.Host.Sync`, `server/consensus.Open`",
+		"paths": "`server/internal/consensus/log.go:12`, `./server/internal/consensus/`, `docs/*/*.json`, `server/...`, " +
+			"`server/internal/consensus/log.go:Log.Append`",
+		"symbols": "`server/internal/consensus.Both`, `server/internal/consensus.Log.Low`, `server/internal/consensus.Log.Append()`, " +
+			"`server/internal/consensus.Host.Sync`, `server/internal/consensus.Open`",
 		"short": "`consensus.Log.Low`, `consensus.Open`, `Log.Append`, `slot.p`, `Host.Sync`, `truncate()`, `Append`, " +
 			"`Low`, `Both`, `Log`",
 		"files": "`log.go`, `log.go:truncate`, `log.go:Append`, `pbft.swagger.json`",
@@ -161,13 +161,13 @@ func truncate() {}`)
 	} {
 		t.Run(name, func(t *testing.T) { want(t, checkDocument("README.md", text, root, names)) })
 	}
-	const text = "\nBut `server/nowhere.go` and `go run ./server/x` and `server/consensus.Log.Gone`.\n"
+	const text = "\nBut `server/nowhere.go` and `go run ./server/x` and `server/internal/consensus.Log.Gone`.\n"
 	want(t, checkDocument("README.md", text, root, names),
 		"README.md:2: server/nowhere.go does not exist", "./server/x does not exist",
-		"server/consensus.Log.Gone does not exist")
+		"server/internal/consensus.Log.Gone does not exist")
 	for _, gone := range []string{
 		"Gone", "gone()", "Gone()", "consensus.Gone", "gone.Low", "Log.Gone", "Log.Gone()", "Log.Sync", "consensus.Log.Gone",
-		"gone.go", "gone.go:12", "gone.go:truncate", "log.go:gone", "server/consensus/log.go:gone",
+		"gone.go", "gone.go:12", "gone.go:truncate", "log.go:gone", "server/internal/consensus/log.go:gone",
 		"pbft.v1.Gone", "Orders/Gone", "pbft.v1.Orders/Gone", "SubmitRequest.gone", "GONE",
 	} {
 		want(t, checkDocument("README.md", "`"+gone+"`", root, names), "README.md:1: "+gone+" does not exist")

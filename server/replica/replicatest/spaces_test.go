@@ -15,10 +15,10 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/platform"
-	"github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/internal/etcd"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -53,7 +53,7 @@ var appsWithSpaces = map[string]struct {
 		func(result []byte) bool { return string(result) == "OK" },
 	},
 	"etcd": {
-		app.New,
+		etcd.New,
 		func(key string) []byte {
 			q := op.Request{Kind: op.Put, Span: op.Span{Key: []byte(key)}, Value: make([]byte, 40)}
 			return (&op.Op{Kind: op.KindRequest, Request: q}).Encode()

@@ -10,10 +10,10 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/kvstate"
 	"github.com/pbft-go/pbft/internal/testing/kvmodel"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/internal/execution/merkle"
+	"github.com/pbft-go/pbft/server/internal/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

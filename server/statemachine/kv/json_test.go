@@ -9,7 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
-	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/internal/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

@@ -35,7 +35,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/kvstate"
+	"github.com/pbft-go/pbft/server/internal/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

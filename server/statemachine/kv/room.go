@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/pbft-go/pbft/internal/base/phrase"
-	"github.com/pbft-go/pbft/internal/replica/kvstate"
+	"github.com/pbft-go/pbft/server/internal/kvstate"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 

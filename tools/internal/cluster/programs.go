@@ -22,12 +22,12 @@ var recipes = map[string][]string{
 	"pbftd":     {".", "./cmd/pbftd"},
 	"ledger":    {".", "./examples/ledger"},
 	"liar":      {".", "-tags", "liar,pebblegozstd", "./cmd/pbftd"},
-	"forger":    {".", "./internal/testing/forge/forger"},
+	"forger":    {".", "./server/internal/testing/forge/forger"},
 	"etcd":      {"tools/etcd/reference", "go.etcd.io/etcd/server/v3"},
 	"cometbft":  {"tools/cometbft", "github.com/cometbft/cometbft/cmd/cometbft"},
 	"etcdctl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdctl/v3"},
 	"etcdutl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdutl/v3"},
-	"etcd-liar": {"tools/etcd", "-tags", "liar,pebblegozstd", "./internal/liar"},
+	"etcd-liar": {".", "-tags", "liar,pebblegozstd", "./server/internal/testing/etcdliar"},
 }
 
 // fixtures lists the programs that exist only for the tools, and are built if a directory with programs lacks them.

@@ -127,7 +127,7 @@ def history(client: Client, key: str, timeout: float) -> Iterator[str]:
 
 
 def for_liar(client: Client, op: Fields, timeout: float) -> Fields:
-    """Carry out an action that only internal/testing/liar uses."""
+    """Carry out an action that only client/internal/liar uses."""
     match op["Action"]:
         case "add":
             total = client.add(op["Op"], op["Number"], idempotency_key=op["Key"] or None, timeout=timeout)

@@ -120,7 +120,7 @@ async function verify({ config }: Client, text: string): Promise<Fields> {
   };
 }
 
-/** Carries out an action that only internal/testing/liar uses. */
+/** Carries out an action that only client/internal/liar uses. */
 async function forLiar(client: Client, op: Operation, timeout: number): Promise<Fields> {
   switch (op.Action) {
     case "add":

@@ -1,9 +1,0 @@
-//go:build !quick && !linux
-
-package pbft
-
-import "testing"
-
-func TestAJobRunsUnderLockAsUnderFlock(t *testing.T) {
-	t.Skip("these tests need flock, setsid and /proc, which only Linux has")
-}

@@ -1,5 +1,0 @@
-//go:build !linux || !(amd64 || arm64) || race
-
-package pbftd
-
-func adviseHugePages() {}

@@ -1,9 +1,0 @@
-//go:build (!linux || !(amd64 || arm64) || race) && !quick
-
-package pbftd
-
-import "testing"
-
-func TestTheHeapUsesHugePages(t *testing.T) {
-	t.Skip("huge pages are used only on Linux, on amd64 and arm64, and without the race detector")
-}
