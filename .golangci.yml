@@ -23,12 +23,13 @@ linters:
     depguard:
       rules:
         core:
-          files: ["**/server/consensus/*.go", "**/server/message/*.go", "**/internal/client/replies/*.go", "!$test"]
+          files: ["**/internal/consensus/*.go", "**/protocol/message/*.go", "**/protocol/replies/*.go", "!$test"]
           deny: # a package is denied with all below it
             - {pkg: context, desc: &pure "the same inputs must give the same effects: take what it gives as part of an input"}
             - {pkg: crypto/rand, desc: *pure}
             - {pkg: github.com/pbft-go/pbft/config, desc: *pure}
             - {pkg: github.com/pbft-go/pbft/gen, desc: *pure}
+            - {pkg: github.com/pbft-go/pbft/internal/cluster/config, desc: *pure}
             - {pkg: github.com/pbft-go/pbft/internal/wire, desc: *pure}
             - {pkg: log, desc: *pure}
             - {pkg: math/rand, desc: *pure}

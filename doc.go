@@ -18,11 +18,12 @@
 //     built in.
 //   - [github.com/pbft-go/pbft/server/pbftd] builds a complete server around an application.
 //   - [github.com/pbft-go/pbft/server/replica/replicatest] tests an application.
+//     [github.com/pbft-go/pbft/server/execution] has the state for its unit tests.
 //   - [github.com/pbft-go/pbft/server/replica] runs a replica inside a program of your own.
 //
 // # Everything else
 //
-// The other packages are the implementation, as their summaries say. Their exported names keep working, but you should
-// need only [github.com/pbft-go/pbft/server/execution.NewStore] and the types that the packages above mention. To learn
-// the protocol from the code, begin with [github.com/pbft-go/pbft/server/internal/consensus].
+// Any other package can be imported only because the commands need it, or because those above mention its types, and
+// may change in any release. To learn the protocol from the code, begin with
+// [github.com/pbft-go/pbft/server/internal/consensus].
 package pbft

@@ -1,6 +1,6 @@
-// Package command implements the pbft command, the command-line client of a cluster. The command submits operations, shows
-// the cluster's state, administers it, takes backups and runs benchmarks. With -id and -nm, it behaves like the
-// original client.
+// Package command is an implementation detail that implements the pbft command, the command-line client of a cluster.
+// The command submits operations, shows the cluster's state, administers it, takes backups and runs benchmarks. With
+// -id and -nm, it behaves like the original client.
 //
 // Each subcommand is a method of program that returns a cobra command. Most of them run with a cluster, which knows the
 // members and holds the connections to them. The name of a command's file begins with its group in the help:
@@ -17,8 +17,6 @@
 //   - interrupt.go: ending in such a way that Ctrl-C also stops a script.
 //   - cluster.go, resolve.go, ask.go: finding the current members, and querying them.
 //   - admin.go, change.go: the administrator's client, and carrying out or rehearsing a change.
-//
-// This package is an implementation detail of the pbft command, not a supported API.
 package command
 
 import (

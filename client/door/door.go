@@ -1,7 +1,7 @@
-// Package door is the front door of both proxies. It opens their ports, secures them with TLS, checks passwords,
-// refuses web pages, answers probes, logs the calls, and drains the ports when a proxy stops. It also keeps what a
-// proxy needs in order to run unattended: the metrics on which the alerts rely, the check of its contact with the
-// cluster, and the move to its next key. A proxy brings only its two servers, and ends its own calls.
+// Package door is an implementation detail, the front door of both proxies. It opens their ports, secures them with
+// TLS, checks passwords, refuses web pages, answers probes, logs the calls, and drains the ports when a proxy stops. It
+// also keeps what a proxy needs in order to run unattended: the metrics on which the alerts rely, the check of its
+// contact with the cluster, and the move to its next key. A proxy brings only its two servers, and ends its own calls.
 package door
 
 import (

@@ -55,7 +55,9 @@ func NewMonitor(client func() *pbftclient.Client, ready func() error, log *slog.
 	m.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "pbft_proxy_connections_refused_total", Help: "Number of connections that were refused, by reason.",
 	}, []string{"reason"})
-	for _, reason := range []oneport.Refusal{oneport.RefusedCertificate, oneport.RefusedHandshake, oneport.RefusedProtocol, oneport.RefusedLimit} {
+	for _, reason := range []oneport.Refusal{
+		oneport.RefusedCertificate, oneport.RefusedHandshake, oneport.RefusedProtocol, oneport.RefusedLimit,
+	} {
 		m.refused.WithLabelValues(string(reason))
 	}
 	return m

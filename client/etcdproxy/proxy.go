@@ -1,5 +1,5 @@
-// Package etcdproxy serves etcd's v3 API, over gRPC and JSON, on behalf of a cluster that runs the etcd application. It
-// implements "pbft serve --etcd", which docs/etcd.md describes.
+// Package etcdproxy is an implementation detail that serves etcd's v3 API, over gRPC and JSON, on behalf of a cluster
+// that runs the etcd application. It implements "pbft serve --etcd", which docs/etcd.md describes.
 //
 // The proxy is an ordinary client of the cluster. It translates each call into an operation of package op, and passes
 // on only results and events that enough replicas have confirmed. It stores nothing, so any number of proxies can serve
@@ -7,10 +7,10 @@
 //
 // A call passes through grpc.go and decode.go, then through the file of its service, such as kv.go or watch.go,
 // and reaches the cluster in store.go, where a write may wait in a lane. A JSON request becomes a gRPC call in
-// json.go. The events of all watches are fetched in feed.go.
+// json.go. The events of all watches are fetched in feed.go. The files flags*.go read the command line.
 //
 // This is the only package that imports etcd's API module. That module registers protobuf files whose names could
-// collide with those in a user's own code, so no importable package may depend on this one.
+// collide with those in a user's own code, so no package that the manual teaches may depend on this one.
 package etcdproxy
 
 import (

@@ -1,8 +1,7 @@
-// Package proxy gives programs without keys access to a cluster that requires them. It
-// offers the API of a replica and submits requests with a key of its own. To those
-// programs it looks like a cluster of one replica. Its answers are confirmed by f+1
-// replicas, but its users must trust the proxy itself unless they ask for proofs, so it
-// should belong to their organisation.
+// Package proxy is an implementation detail that gives programs without keys access to a cluster that requires them. It
+// offers the API of a replica and submits requests with a key of its own. To those programs it looks like a cluster of
+// one replica. Its answers are confirmed by f+1 replicas, but its users must trust the proxy itself unless they ask for
+// proofs, so it should belong to their organisation.
 package proxy
 
 import (

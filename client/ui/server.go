@@ -1,8 +1,15 @@
-// Package ui serves the web page of "pbft ui" and "pbftd demo". The server is a client of the cluster: it holds the
-// user's key, asks every replica, and compares the answers. The browser only draws what the server has concluded.
+// Package ui is an implementation detail that serves the web page of "pbft ui" and "pbftd demo". The server is a client
+// of the cluster: it holds the user's key, asks every replica, and compares the answers. The browser only draws what
+// the server has concluded.
 //
 // No replica is trusted alone. A figure about the cluster needs f+1 voters, and anything else is shown as the claim of
 // the replica that made it. Each replica is polled by a goroutine of its own, so one that hangs delays nothing else.
+//
+// Where the voters report different figures, such as their throughput, the page shows the (f+1)th highest, which f
+// liars cannot inflate. Its diagrams come from the replicas' traces, aligned to within a round trip.
+//
+// The page is plain JavaScript, with types in JSDoc comments. It must never treat text from clients or replicas as
+// markup, because a script on the page could submit requests with the user's key.
 //
 // The files are:
 //   - server.go, address.go, guard.go: the HTTP interface, and the checks that keep strangers away from the key.
@@ -14,8 +21,6 @@
 //   - controls.go, yours.go: the demo's buttons, and its list of the user's requests.
 //   - words.go: helpers for sentences and for untrusted text.
 //   - page/: the page itself, which is embedded as is, without a build step.
-//
-// This package is an implementation detail of the commands, not a supported API.
 package ui
 
 import (

@@ -62,7 +62,8 @@ func copyOwner(f *os.File, from os.FileInfo) {
 	}
 }
 
-// FormerVersions returns the names of the earlier versions that were kept of a file, oldest first, and the name for the next.
+// FormerVersions returns the names of the earlier versions that were kept of a file, oldest first, and the name for the
+// next.
 func FormerVersions(name string) (names []string, next string) {
 	for {
 		next = fmt.Sprintf("%s.old-%d", name, len(names)+1)
@@ -75,7 +76,8 @@ func FormerVersions(name string) (names []string, next string) {
 
 var keptName = regexp.MustCompile(`\.(original|old-[0-9]+)$`)
 
-// IsFormerVersion reports whether a name is like those that [Former] and [KeepOriginal] give to the earlier versions of a file.
+// IsFormerVersion reports whether a name is like those that [FormerVersions] and [KeepOriginal] give to the earlier
+// versions of a file.
 func IsFormerVersion(name string) bool { return keptName.MatchString(name) }
 
 // CopyFile copies a file, with its mode and owner, to a name that must not be in use.

@@ -1,6 +1,6 @@
-// Package command implements the server's command line. It runs one replica of a PBFT cluster, or all replicas of a
-// configuration file in one process, and has subcommands that create clusters and work on stopped replicas' data. It is
-// an implementation detail of the commands cmd/pbftd and server, and of the package server/pbftd.
+// Package command is an implementation detail that implements the server's command line. It runs one replica of a PBFT
+// cluster, or all replicas of a configuration file in one process, and has subcommands that create clusters and work on
+// stopped replicas' data.
 //
 // embedded.go is the entry point for users' programs. main.go defines the flags, and serve.go runs the replicas, with
 // the help of host.go, signals.go, logging.go, pprof.go and banner.go. The subcommands are in the files named *cmd.go,

@@ -18,7 +18,7 @@ import (
 
 // Backend is the least that the gateway needs from its replica. All methods are safe for concurrent use.
 //
-// This interface has been released and cannot grow. Further methods are declared in server/gateway.
+// A proxy offers these methods and those of [StandIn], and a replica those of [Replica] too.
 type Backend interface {
 	// Info returns the replica's view, epoch and limits. It is cheap.
 	Info() wire.ServerInfo

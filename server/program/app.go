@@ -1,5 +1,5 @@
-// Package program is the application "program", which runs the program that the administrators have deployed
-// (docs/programs.md). It decides when the program is called, and provides the module pbft.
+// Package program is an implementation detail, the application "program", which runs the program that the
+// administrators have deployed (docs/programs.md). It decides when the program is called, and provides the module pbft.
 //
 // Every result, error text and price here is replicated behaviour. Changing one needs a new [Language].
 //

@@ -70,7 +70,8 @@ func (s Spaces) Covers(caller string, start, end []byte) bool {
 // These errors are the same on every replica. Their texts never change, so they may be used in results.
 var (
 	ErrNotWriter = errors.New(protocol.NotWriter)
-	ErrQuota     = errors.New(`the quota of the key's space is used up: delete keys, or ask the administrators to raise it`)
+	ErrQuota     = errors.New(`the quota of the key's space is used up: delete keys, ` +
+		`or ask the administrators to raise it`)
 )
 
 // CheckPut returns [ErrNotWriter] or [ErrQuota] if the spaces forbid caller to store value under key. A write that adds

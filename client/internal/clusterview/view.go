@@ -1,7 +1,5 @@
 // Package clusterview puts questions to all members of a cluster, including those without a vote. The unary calls of
 // the Go client, its backups, the pbft command and the web page are built on it.
-//
-// This package is an implementation detail, not a supported API.
 package clusterview
 
 import (

@@ -34,8 +34,8 @@ func heap() int {
 }
 
 // scenery matches the functions of the replicas, the liar and the network, which share the heap with the clients.
-var scenery = regexp.MustCompile(`pbft/server/(consensus|driver|execution|gateway|replica|storage|transport)|/pebble|` +
-	`testing/liar\.|testport\.\(\*conn\)|grpc\.\(\*Server\)`)
+var scenery = regexp.MustCompile(`pbft/server/(gateway|replica|internal/(consensus|driver|execution|storage|` +
+	`transport))|/pebble|testing/liar\.|testport\.\(\*conn\)|grpc\.\(\*Server\)`)
 
 // kept estimates, from the runtime's profile, the size of the live objects that the scenery has not allocated.
 func kept() (total int) {

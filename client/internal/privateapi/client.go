@@ -4,8 +4,6 @@
 //
 //	private.Set(&options, Shared{Pool: pool})
 //	pages := private.Of(client).Feeds().Pages(ctx, feed.Log, from)
-//
-// This package is an implementation detail, not a supported API.
 package privateapi
 
 import (

@@ -12,8 +12,6 @@
 //
 // The supervisor is in neither group, so that a signal for a whole group cannot kill or suspend it. Nor does its
 // command line name the job, so that it survives "pkill -9 -f" with that name.
-//
-// This package is an implementation detail of the pbft command, not a supported API.
 package supervisor
 
 import (

@@ -1,8 +1,6 @@
 // Package demo implements "pbftd demo", which runs a throwaway cluster with keys, a light load, a proxy for callers
 // without keys, and the web page from package ui. Each replica is a child process that runs this same program, so
 // stopping one is a real crash.
-//
-// This package is an implementation detail of the pbftd command, not a supported API.
 package demo
 
 import (

@@ -56,8 +56,8 @@ func Redact(s string) string {
 	return s
 }
 
-// RedactError returns err if its text has no secret. Otherwise, it returns a redacted error that matches the same targets in
-// errors.Is, but cannot be unwrapped, since reporting tools print the whole chain.
+// RedactError returns err if its text has no secret. Otherwise, it returns a redacted error that matches the same
+// targets in errors.Is, but cannot be unwrapped, since reporting tools print the whole chain.
 func RedactError(err error) error {
 	if err == nil {
 		return nil

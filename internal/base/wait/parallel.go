@@ -8,9 +8,9 @@ import (
 
 // This file spreads numbered tasks over several goroutines.
 
-// ForEach calls f for every task from 0 to tasks-1, and returns when all calls have returned. The tasks are shared among
-// the given number of workers, which are numbered from 0 so that each can have its own scratch space. Worker 0 is the
-// calling goroutine.
+// ForEach calls f for every task from 0 to tasks-1, and returns when all calls have returned. The tasks are shared
+// among the given number of workers, which are numbered from 0 so that each can have its own scratch space. Worker 0 is
+// the calling goroutine.
 func ForEach(workers, tasks int, f func(worker, task int)) {
 	_ = TryEach(workers, tasks, func(worker, task int) error {
 		f(worker, task)
@@ -18,8 +18,8 @@ func ForEach(workers, tasks int, f func(worker, task int)) {
 	})
 }
 
-// TryEach is like Each, but gives up once a task has failed. Tasks are taken in order and always completed, so the error is
-// the one that a sequential loop would return, however the workers are scheduled.
+// TryEach is like ForEach, but gives up once a task has failed. Tasks are taken in order and always completed, so the
+// error is the one that a sequential loop would return, however the workers are scheduled.
 func TryEach(workers, tasks int, f func(worker, task int) error) error {
 	errs := make([]error, tasks)
 	var taken atomic.Int64

@@ -15,7 +15,7 @@ var update = flag.Bool("update", false, "write the table of keys into docs/confi
 
 const (
 	referenceName  = "../../../docs/configuration.md"
-	referenceBegin = "<!-- keys: go test ./config -update -->\n"
+	referenceBegin = "<!-- keys: go test ./internal/cluster/config -update -->\n"
 	referenceEnd   = "<!-- end of keys -->\n"
 )
 
@@ -42,7 +42,8 @@ func TestTheReferenceHasEveryKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	default:
-		t.Errorf("%s differs from the keys of this package: run go test ./config -update\ngot:\n%s\nwant:\n%s",
+		t.Errorf("%s differs from the keys of this package: "+
+			"run go test ./internal/cluster/config -update\ngot:\n%s\nwant:\n%s",
 			referenceName, table, want)
 	}
 

@@ -14,8 +14,8 @@ import (
 	"github.com/pbft-go/pbft/internal/net/tcp"
 )
 
-// silencePatience is the Patience of a tcp.SilenceCheck. It is longer than between replicas, because the trials of a whole
-// crowd of clients would add to the load of a replica that is merely starved.
+// silencePatience is the Patience of a tcp.SilenceCheck. It is longer than between replicas, because the trials of a
+// whole crowd of clients would add to the load of a replica that is merely starved.
 const silencePatience = 1500 * time.Millisecond
 
 // A watchdog closes a channel's socket if a firewall has forgotten it, so that gRPC dials again. It runs only while a

@@ -3,8 +3,6 @@
 // A feed is a sequence of entries that is derived from the executed batches, so it is the same at all correct
 // replicas, although each of them may have lost different parts of it. A replica sends its copy as a series of
 // pages. A [Merger] compares the pages of all voters, and passes on only what f+1 of them confirm.
-//
-// This package is an implementation detail of the replicas and of the Go client.
 package feed
 
 import (

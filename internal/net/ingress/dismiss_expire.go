@@ -19,7 +19,8 @@ func (d *Dismisser) Expire(parent context.Context) (_ context.Context, release f
 	}
 }
 
-// DismissalReason returns why a context that derives from Expire has ended: the reason for the round, or else its usual error.
+// DismissalReason returns why a context that derives from Expire has ended: the reason for the round, or else its usual
+// error.
 func DismissalReason(ctx context.Context) error {
 	if x, ok := ctx.Value(expiringKey{}).(*expiring); ok {
 		if reason := x.reason(); reason != nil {

@@ -13,7 +13,7 @@ type Refusal string
 // These are the reasons for which a connection is refused.
 const (
 	RefusedCertificate Refusal = "certificate" // The caller's certificate is not valid.
-	RefusedHandshake   Refusal = "handshake"   // The TLS handshake has failed in another way, as it does without a certificate.
+	RefusedHandshake   Refusal = "handshake"   // The handshake has failed otherwise, as without a certificate.
 	RefusedProtocol    Refusal = "protocol"    // The caller has sent plaintext to a TLS port, or the reverse.
 	RefusedLimit       Refusal = "limit"       // The port has too many connections.
 )

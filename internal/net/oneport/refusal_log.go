@@ -12,9 +12,9 @@ import (
 // linesPerInterval is the number of lines that a Log may write at once, and then in each interval.
 const linesPerInterval = 10
 
-// A RefusalLog writes the warnings that callers can provoke. It writes about each topic at most once in an interval, and about
-// all of them at a bounded rate. Beyond that rate, the topics wait in turn, so that a noisy caller can delay the line
-// about another, but cannot suppress it. A RefusalLog is safe for concurrent use.
+// A RefusalLog writes the warnings that callers can provoke. It writes about each topic at most once in an interval,
+// and about all of them at a bounded rate. Beyond that rate, the topics wait in turn, so that a noisy caller can delay
+// the line about another, but cannot suppress it. A RefusalLog is safe for concurrent use.
 type RefusalLog struct {
 	to       *slog.Logger
 	interval time.Duration

@@ -58,8 +58,8 @@ func DialInTurn() []grpc.DialOption {
 	return shared.options()
 }
 
-// DialPause waits before a call on conn is repeated, and reports false if ctx has ended. While the server is unreachable,
-// gRPC keeps redialling on its own, and the pause ends as soon as it succeeds.
+// DialPause waits before a call on conn is repeated, and reports false if ctx has ended. While the server is
+// unreachable, gRPC keeps redialling on its own, and the pause ends as soon as it succeeds.
 func DialPause(ctx context.Context, conn grpc.ClientConnInterface, d time.Duration) bool {
 	pause, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -16,8 +16,8 @@ const (
 	maxUpload = 20 * time.Second
 )
 
-// A SilenceMeter counts the bytes on the successive sockets of one gRPC client. It sits below TLS, so that even a part of a
-// large message is a sign of life. The zero value is ready to use, and a SilenceMeter is safe for concurrent use.
+// A SilenceMeter counts the bytes on the successive sockets of one gRPC client. It sits below TLS, so that even a part
+// of a large message is a sign of life. The zero value is ready to use, and a SilenceMeter is safe for concurrent use.
 type SilenceMeter struct {
 	received   atomic.Int64
 	unanswered atomic.Int64 // unanswered counts the bytes that were written since the last ones arrived.

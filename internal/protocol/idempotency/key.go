@@ -4,8 +4,6 @@
 // digest. The replicas execute the first attempt, and remember it under the key (see package keytable). They reject
 // each later one, with a [Verdict] in place of a result. Whoever has lost track of an attempt can therefore simply make
 // another.
-//
-// This package is an implementation detail, not a supported API.
 package idempotency
 
 import (

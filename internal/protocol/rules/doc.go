@@ -1,5 +1,5 @@
 // Package rules holds every version of the rules by which replicas execute administrative requests: the texts of
-// their results, and the validation of settings. It is an implementation detail, not a supported API.
+// their results, and the validation of settings.
 //
 // A result is stored in the client table and hashed into the history, so its text is part of the replicated state. A
 // replica that replays an old log, or runs alongside replicas of an earlier release, must accept exactly the same

@@ -54,44 +54,29 @@ func covers(pattern, pkg string) bool {
 	return pkg == base || below && strings.HasPrefix(pkg, base+"/")
 }
 
-// checkImports reports packages that belong to no layer, and imports that run upwards or sideways.
-func checkImports(sources []source, layers []layer, crossings map[string]string) (problems []string) {
+// checkImports reports the packages that are in none of the folders, and the imports that run upwards.
+func checkImports(sources []source, folders []string) (problems []string) {
+	place := func(pkg string) int {
+		holds := func(folder string) bool { return covers(folder+"/...", pkg) }
+		return slices.IndexFunc(folders, func(entry string) bool { return slices.ContainsFunc(strings.Fields(entry), holds) })
+	}
+
 	for _, s := range sources {
-		if s.test() {
+		if supportsTests(s) || s.dir() == "." {
 			continue
 		}
-		own, known := layerOf(layers, s.dir())
-		if !known {
+		if place(s.dir()) < 0 {
 			problems = append(problems, s.problem(s.file.Package,
-				"package %s belongs to no layer: move it into one of the folders in internal", s.dir()))
+				"package %s is in none of the folders of docs/internals/architecture.md", s.dir()))
 			continue
 		}
 		for imported, pos := range s.imports() {
-			pkg, ours := strings.CutPrefix(imported, module+"/")
-			other, known := layerOf(layers, pkg)
-			if ours && known && other.name != own.name && other.level >= own.level && crossings[s.dir()] != pkg {
-				problems = append(problems, s.problem(pos,
-					"%s must not import %s: the layer %s is not below the layer %s", s.dir(), pkg, other.name, own.name))
+			if pkg, ours := strings.CutPrefix(imported, module+"/"); ours && place(pkg) < place(s.dir()) {
+				problems = append(problems, s.problem(pos, "%s must not import %s, which is not below it", s.dir(), pkg))
 			}
 		}
 	}
 	return problems
-}
-
-// layerOf returns the layer that names pkg itself or, failing that, has the longest pattern that matches it.
-func layerOf(layers []layer, pkg string) (layer, bool) {
-	patterns := []string{pkg}
-	for dir := pkg; dir != "."; dir = path.Dir(dir) {
-		patterns = append(patterns, dir+"/...")
-	}
-	for _, pattern := range patterns {
-		for _, l := range layers {
-			if pattern == "internal/"+l.name+"/..." || slices.Contains(l.public, pattern) {
-				return l, true
-			}
-		}
-	}
-	return layer{}, false
 }
 
 // checkSequential reports go and select statements, whose behaviour depends on the scheduler.
@@ -229,7 +214,7 @@ var (
 // checkDocument reports words in backticks, outside code blocks, that name something that does not exist. It checks:
 //
 //   - Paths in the repository, which it recognises by a top-level directory followed by a slash. A path may contain a
-//     *, may end in /..., :LINE or :SYMBOL, and may continue with a symbol, as in server/internal/consensus.Replica.Step.
+//     *, may end in /..., :LINE or :SYMBOL, and may continue with a symbol, as in server/replica.Options.Index.
 //   - Words that stand alone in their backticks and look like a file (timer.go, timer.go:quickRepair) or a declaration
 //     (f(), Type.Member, package.Name or Name).
 //
@@ -286,8 +271,8 @@ func isDeclared(word string, names map[string]bool) bool {
 
 // namesOf returns every name that a document may use. A declaration may be qualified by its directory
 // (server/internal/consensus.Replica.Step), by its package (consensus.Replica.Step) or by its file (replica.go:Step,
-// server/internal/consensus/replica.go:Replica.Step), or it may stand alone (Replica.Step, Step). The set also holds the names
-// in the proto files and the base names of all files.
+// server/internal/consensus/replica.go:Replica.Step), or it may stand alone (Replica.Step, Step). The set also holds
+// the names in the proto files and the base names of all files.
 func namesOf(sources []source, root fs.FS) (map[string]bool, error) {
 	names := map[string]bool{}
 	for _, s := range sources {

@@ -23,8 +23,12 @@ const root = "../../.."
 
 // deterministic lists the packages in which the same inputs must produce the same effects, byte for byte.
 var deterministic = []string{
-	"internal/protocol/replies", "server/internal/consensus/flow", "server/internal/cputime", "server/internal/consensus", "internal/protocol/message",
+	"internal/protocol/message", "internal/protocol/replies", "server/internal/consensus",
+	"server/internal/consensus/flow", "server/internal/cputime",
 }
+
+// concurrent is the only file in those packages that may wait. .golangci.yml keeps the core from using it.
+const concurrent = "server/internal/cputime/scheduler.go"
 
 func TestTheCoreIsDeterministic(t *testing.T) {
 	t.Chdir(root)
@@ -34,8 +38,8 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 			t.Errorf("%s has no Go files, so this test checks nothing: correct the list named deterministic", dir)
 			continue
 		}
-		report(t, checkSequential(files))
 		report(t, checkMapOrder(files, typesOf(t, files)))
+		report(t, checkSequential(slices.DeleteFunc(files, func(s source) bool { return s.path == concurrent })))
 	}
 }
 
@@ -169,8 +173,8 @@ func production(sources []source, dir string) []source {
 
 // fileMaps lists, for each large package, the file whose comment tells a reader which file holds which subject.
 var fileMaps = []string{
-	"client/pbftclient/client.go", "server/internal/consensus/doc.go", "server/internal/execution/doc.go", "server/gateway/doc.go",
-	"server/replica/replica.go",
+	"client/pbftclient/client.go", "server/internal/consensus/doc.go", "server/internal/execution/doc.go",
+	"server/gateway/doc.go", "server/replica/replica.go",
 }
 
 func TestEveryFileIsInTheMapOfItsPackage(t *testing.T) {

@@ -77,8 +77,7 @@ func checkSearches(sources []source, excused map[string]string) (problems []stri
 
 // isProduct reports whether a file is neither generated, nor frozen, nor part of the tests.
 func isProduct(s source) bool {
-	l, _ := layerOf(layers, s.dir())
-	return !s.test() && !ast.IsGenerated(s.file) && !covers(frozen, s.dir()) && l.name != "testing"
+	return !supportsTests(s) && !ast.IsGenerated(s.file) && !covers(frozen, s.dir())
 }
 
 // A scope holds the expressions that are assigned to each name. It does not tell apart variables with the same name.
@@ -346,7 +345,7 @@ func TestCheckSearchesFindsEveryWayOfReadingAMessage(t *testing.T) {
 		`_ = err.Error() != errFull.Error()`,
 		`switch s.Message() { case "", full: }`,
 	} {
-		want(t, checkSearches(searching(t, "internal/cmd/x/x.go", statement), nil), "x.go:5: rewording a message")
+		want(t, checkSearches(searching(t, "client/x/x.go", statement), nil), "x.go:5: rewording a message")
 	}
 }
 
@@ -361,18 +360,18 @@ func TestCheckSearchesAllowsListedPhrasesAndCodes(t *testing.T) {
 		`_ = last.Error() == err.Error()`,
 		`_ = strings.HasPrefix(address, "unix:")`,
 	} {
-		want(t, checkSearches(searching(t, "internal/cmd/x/x.go", statement), nil))
+		want(t, checkSearches(searching(t, "client/x/x.go", statement), nil))
 	}
 }
 
 func TestCheckSearchesExemptsTestsAndExcusedFunctions(t *testing.T) {
 	const search = `_ = strings.Contains(err.Error(), "full")`
-	want(t, checkSearches(searching(t, "internal/cmd/x/x_test.go", search), nil))
+	want(t, checkSearches(searching(t, "client/x/x_test.go", search), nil))
 	want(t, checkSearches(searching(t, "internal/testing/x/x.go", search), nil))
 
-	excused := map[string]string{"internal/cmd/x.f": "a reason"}
-	want(t, checkSearches(searching(t, "internal/cmd/x/x.go", search), excused))
-	want(t, checkSearches(searching(t, "internal/cmd/x/x.go", ""), excused), "internal/cmd/x.f searches no message")
+	excused := map[string]string{"client/x.f": "a reason"}
+	want(t, checkSearches(searching(t, "client/x/x.go", search), excused))
+	want(t, checkSearches(searching(t, "client/x/x.go", ""), excused), "client/x.f searches no message")
 }
 
 // searching returns a file whose function f has the statement, on line 5.

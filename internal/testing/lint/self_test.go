@@ -34,20 +34,17 @@ func want(t *testing.T, problems []string, fragments ...string) {
 }
 
 func TestCheckImports(t *testing.T) {
-	layers := []layer{{"low", 0, []string{"a/b"}}, {"left", 1, []string{"a/..."}}, {"right", 1, nil}}
 	check := func(file, pkg string) []string {
 		sources := snippet(t, file, "package x\nimport _ \""+module+"/"+pkg+"\"\nimport _ \"os\"")
-		return checkImports(sources, layers, map[string]string{"a/c": "internal/right/c"})
+		return checkImports(sources, []string{"high", "internal/low"})
 	}
-	want(t, check("a/x.go", "internal/low/d"))
-	want(t, check("a/x.go", "internal/left"))
-	want(t, check("internal/right/x.go", "a/b"))
-	want(t, check("a/b/x.go", "a"), "a/b/x.go:2: a/b must not import a")
-	want(t, check("a/b/x_test.go", "a"))
-	want(t, check("a/x.go", "internal/right/c"), "the layer right is not below the layer left")
-	want(t, check("a/c/x.go", "internal/right/c"))
-	want(t, check("a/c/x.go", "internal/right/d"), "a/c must not import internal/right/d")
-	want(t, check("internal/flat/x.go", "a"), "package internal/flat belongs to no layer")
+	want(t, check("high/x.go", "internal/low/d"))
+	want(t, check("high/a/x.go", "high/b"))
+	want(t, check("internal/low/x.go", "high/a"), "internal/low/x.go:2: internal/low must not import high/a")
+	want(t, check("internal/low/x_test.go", "high/a"))
+	want(t, check("high/x.go", "internal/testing/a"), "high must not import internal/testing/a")
+	want(t, check("internal/testing/a/x.go", "high"))
+	want(t, check("internal/flat/x.go", "high"), "package internal/flat is in none of the folders")
 }
 
 func TestCheckFileMap(t *testing.T) {
@@ -148,7 +145,8 @@ func truncate() {}`)
 	for name, text := range map[string]string{
 		"paths": "`server/internal/consensus/log.go:12`, `./server/internal/consensus/`, `docs/*/*.json`, `server/...`, " +
 			"`server/internal/consensus/log.go:Log.Append`",
-		"symbols": "`server/internal/consensus.Both`, `server/internal/consensus.Log.Low`, `server/internal/consensus.Log.Append()`, " +
+		"symbols": "`server/internal/consensus.Both`, `server/internal/consensus.Log.Low`, " +
+			"`server/internal/consensus.Log.Append()`, " +
 			"`server/internal/consensus.Host.Sync`, `server/internal/consensus.Open`",
 		"short": "`consensus.Log.Low`, `consensus.Open`, `Log.Append`, `slot.p`, `Host.Sync`, `truncate()`, `Append`, " +
 			"`Low`, `Both`, `Log`",

@@ -43,8 +43,9 @@ type Record struct {
 // ErrUnknownBatch means that a Checker without an application has reached a batch that no Record includes.
 var ErrUnknownBatch = errors.New("no replica has recorded what the batch did")
 
-// A DeterminismChecker is an application that wraps another application, and checks that it executes batches deterministically.
-// The states that it is given must implement statemachine.Undoer. Restored must be called before the first batch.
+// A DeterminismChecker is an application that wraps another application, and checks that it executes batches
+// deterministically. The states that it is given must implement statemachine.Undoer. Restored must be called before the
+// first batch.
 type DeterminismChecker struct {
 	// New returns an instance of the application. If it is nil, only the records are compared.
 	New func() statemachine.StateMachine

@@ -68,7 +68,7 @@
 //	Clients (4.1)                        paper_clients.go, paper_clientwindow.go
 //	Pre-prepare, prepare, commit (4.2)   paper_preprepare.go, paper_prepare.go, paper_commit.go, paper_log.go
 //	Batches                              paper_batch.go
-//	Execution and agreed time (4.6)      paper_execute.go, paper_proposaltime.go; server/internal/execution builds the replies
+//	Execution and agreed time (4.6)      paper_execute.go, paper_proposaltime.go; package execution builds the replies
 //	Garbage collection (4.3)             paper_checkpoint.go
 //	View changes (4.4)                   paper_viewchange.go, paper_newview.go, paper_views.go
 //	Deciding a new view (TOCS figure 4)  paper_decide.go
@@ -104,7 +104,7 @@
 //	Limiting the primary's batches       flow_cost.go, flow_flight.go
 //	The order within an owner's queue    flow_order.go
 //	Groups that have no effect           flow_futile.go
-//	Measurements                         flow_measure.go, flow_roundtrip.go; server/internal/consensus/flow has the estimators
+//	Measurements                         flow_measure.go, flow_roundtrip.go; package flow has the estimators
 //
 // Section 14 lists the differences from the papers.
 package consensus

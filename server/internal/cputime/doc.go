@@ -8,9 +8,9 @@
 // Taking turns would not be enough, because a turn cannot be interrupted: a client that sends one request at a time
 // would find the replica busy with somebody else's expensive work every time.
 //
-// A [Scheduler] applies the rule to goroutines, and server/internal/driver applies it to the executor's queries. The primary
-// decides whose requests to propose with a [Pacer] and a [Gauge] instead, because the backups must be able to verify
-// its reasons for a delay.
+// A [Scheduler] applies the rule to goroutines, and server/internal/driver applies it to the executor's queries. The
+// primary decides whose requests to propose with a [Pacer] and a [Gauge] instead, because the backups must be able to
+// verify its reasons for a delay.
 //
 // All types but Scheduler are deterministic, read no clock, and are not safe for concurrent use. Their times are in
 // microseconds.

@@ -3,8 +3,8 @@
 // transfers it between replicas.
 //
 // Start with [Engine], which describes the goroutine rules and the invariants. The application's keys and values
-// are stored by package merkle. Package clienttable makes execution exactly-once and holds the clients' grants, and
-// package register holds the administrators' proposals.
+// are stored by package merkle. Package clienttable makes execution exactly-once and holds the clients' grants and
+// the administrators' proposals.
 //
 // # Files
 //
@@ -77,6 +77,7 @@
 //	disk_spill.go           dropping from memory the batch bodies that the write-ahead log holds
 //	disk_trim.go            limiting the size of the history on disk
 //	disk_inventory.go       which parts of the history are on disk
+//	refill.go, refill_*.go  the protocol by which replicas copy missing history from each other
 //	disk_scrub.go           finding damage in the history
 //	disk_withdraw.go        withholding the batches that contradict the history tree
 //	disk_refill.go          fetching missing batches from other replicas

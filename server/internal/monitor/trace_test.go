@@ -255,8 +255,8 @@ func TestTracingABatchAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkTraceBatch measures what one replica of four spends on tracing a batch with one request. That is the worst case,
-// because every message gets its own iteration of the event loop, and therefore its own reading of the clock.
+// BenchmarkTraceBatch measures what one replica of four spends on tracing a batch with one request. That is the worst
+// case, because every message gets its own iteration of the event loop, and therefore its own reading of the clock.
 func BenchmarkTraceBatch(b *testing.B) {
 	for _, perTick := range []uint64{busyBatches, 3 * busyBatches} {
 		b.Run(fmt.Sprint(100*perTick, "-per-second"), func(b *testing.B) {

@@ -41,8 +41,8 @@ type WaitSample struct {
 	Busy bool          // Busy reports whether useful work explains why requests are waiting.
 }
 
-// A WaitWatch is one replica's record of the waits under the current primary. It is safe for concurrent use, and its zero
-// value is ready.
+// A WaitWatch is one replica's record of the waits under the current primary. It is safe for concurrent use, and its
+// zero value is ready.
 type WaitWatch struct {
 	mu       sync.Mutex
 	now      time.Time // now is the time of the latest sample.

@@ -51,9 +51,11 @@ func TestOnlyWaitsThatLastUnderOnePrimaryAreReported(t *testing.T) {
 		"a great distance": {func(_ int, s *WaitSample) bool { s.RoundTrip = 700 * time.Millisecond; return true }, "none"},
 		"a long timeout":   {func(_ int, s *WaitSample) bool { s.Timeout = 8 * time.Second; return true }, "none"},
 
-		"overload":    {func(i int, s *WaitSample) bool { s.Busy = i < 60; return s.Busy }, "none OVERLOADED:3000 none"},
-		"peaks":       {func(i int, s *WaitSample) bool { s.Busy = i%15 < 3; return i%15 == 9 }, "none UNSPECIFIED:3000"},
-		"slow disks":  {func(_ int, s *WaitSample) bool { s.Allowance = 2 * time.Second; return true }, "none UNSPECIFIED:3000"},
+		"overload": {func(i int, s *WaitSample) bool { s.Busy = i < 60; return s.Busy }, "none OVERLOADED:3000 none"},
+		"peaks":    {func(i int, s *WaitSample) bool { s.Busy = i%15 < 3; return i%15 == 9 }, "none UNSPECIFIED:3000"},
+		"slow disks": {
+			func(_ int, s *WaitSample) bool { s.Allowance = 2 * time.Second; return true }, "none UNSPECIFIED:3000",
+		},
 		"the primary": {func(_ int, s *WaitSample) bool { s.Allowance = 0; return true }, "none UNSPECIFIED:3000"},
 	} {
 		got := play(func(second int, s *WaitSample, _ func(string, time.Duration)) {

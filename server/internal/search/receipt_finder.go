@@ -41,10 +41,11 @@ type ReceiptFinder struct {
 	stale   atomic.Bool // stale is set if the next step must begin a new summary.
 }
 
-// NewReceiptFinder returns a finder. The function use runs its argument on the goroutine that owns the history, and waits.
-// busyUntil returns until when the replica expects further batches, for which searches must leave time.
+// NewReceiptFinder returns a finder. The function use runs its argument on the goroutine that owns the history, and
+// waits. busyUntil returns until when the replica expects further batches, for which searches must leave time.
 func NewReceiptFinder(use func(func(History)) error, busyUntil func() time.Time) *ReceiptFinder {
-	return &ReceiptFinder{use: use, steps: cputime.NewScheduler(cputime.Limits{Share: searchShare, WantedUntil: busyUntil})}
+	steps := cputime.NewScheduler(cputime.Limits{Share: searchShare, WantedUntil: busyUntil})
+	return &ReceiptFinder{use: use, steps: steps}
 }
 
 // Forget makes later searches read the history again. Call it when batches that they may have read turn out to be
@@ -53,7 +54,8 @@ func (f *ReceiptFinder) Forget() { f.stale.Store(true) }
 
 // Find returns the last batch in the history that executed a request, or 0 if there is none.
 func (f *ReceiptFinder) Find(ctx context.Context, caller, client string, number uint64) (uint64, error) {
-	found, err := f.Search(ctx, caller, ReceiptQuery{Client: client, Number: number, In: archive.Span(1, archive.MaxBatch)})
+	query := ReceiptQuery{Client: client, Number: number, In: archive.Span(1, archive.MaxBatch)}
+	found, err := f.Search(ctx, caller, query)
 	return found.Batch, err
 }
 

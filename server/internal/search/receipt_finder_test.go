@@ -32,7 +32,8 @@ type lab struct {
 
 func newLab(t *testing.T, batches uint64, group func(n uint64) request.Group) *lab {
 	l := &lab{t: t, held: archive.Span(1, batches), group: group}
-	l.ReceiptFinder = NewReceiptFinder(func(f func(History)) error { f(l); return nil }, func() time.Time { return l.busyUntil })
+	use := func(f func(History)) error { f(l); return nil }
+	l.ReceiptFinder = NewReceiptFinder(use, func() time.Time { return l.busyUntil })
 	return l
 }
 

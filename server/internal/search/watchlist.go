@@ -29,7 +29,8 @@ const (
 	keepFor = time.Minute
 )
 
-// A Watchlist holds the watched prefixes of one feed. The zero value is ready for use, and it is safe for concurrent use.
+// A Watchlist holds the watched prefixes of one feed. The zero value is ready for use, and it is safe for concurrent
+// use.
 type Watchlist struct {
 	mu      sync.Mutex
 	watches []*watch       // watches is sorted by prefix.

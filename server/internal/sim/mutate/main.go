@@ -79,8 +79,8 @@ func run(ids []string) error {
 	if *update {
 		err = writeSeeds(seedsFile, seeds)
 	} else if searched > 0 {
-		fmt.Printf("%d recorded seeds are out of date; to avoid the search, run: go run ./server/internal/sim/mutate -update\n",
-			searched)
+		fmt.Printf("%d recorded seeds are out of date; to avoid the search, run: "+
+			"go run ./server/internal/sim/mutate -update\n", searched)
 	}
 	if missed > 0 {
 		err = errors.Join(err, fmt.Errorf("%d of %d mutations were not caught", missed, len(chosen)))

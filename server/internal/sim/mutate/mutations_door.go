@@ -4,7 +4,7 @@ func init() { mutations = append(mutations, doorMutations...) }
 
 const (
 	flagsPackage = "client/etcdproxy"
-	accessFile   = flagsPackage + "/access.go"
+	accessFile   = flagsPackage + "/flags_access.go"
 
 	strangerTest = "TestAStrangerGetsInOnlyIfTheOperatorSaysSo"
 )

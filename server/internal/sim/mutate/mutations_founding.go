@@ -51,7 +51,7 @@ var foundingMutations = []mutation{
 		}},
 	{id: "fd10", what: "a cluster is founded beside its founding file", pkg: foundPackage,
 		scenario: "TestFoundRefusesBesideTheFoundingFile", says: "exit code 0, want 1", patches: []patch{
-			{foundCommandFile, `configfile.Oldest(c.path); kept != ""`, "configfile.Oldest(c.path); false"},
+			{foundCommandFile, `cli.OldestVersion(c.path); kept != ""`, "cli.OldestVersion(c.path); false"},
 		}},
 	{id: "fd11", what: "replicas are ordered before all have agreed", pkg: foundPackage,
 		scenario: "TestAReplicaThatKnowsOfAHistoryStopsTheFounding", says: "exit code 0, want 1", patches: []patch{

@@ -76,7 +76,7 @@ var spaceMutations = []mutation{
 		}},
 	{id: "os14", what: "a replacement ends the enforcement of spaces", pkg: tenantsPackage,
 		scenario: enforcementTest, says: "never calls", patches: []patch{
-			{enforcementFile, "&& !app.ChecksSpaces(p.Source)", "&& false"},
+			{enforcementFile, "&& !program.ChecksSpaces(p.Source)", "&& false"},
 		}},
 	{id: "os15", what: "a space gets in behind an approved program", pkg: tenantsPackage,
 		scenario: "TestASpaceCannotSlipInBehindAnApprovedProgram", says: "the space is accepted", patches: []patch{

@@ -1,5 +1,6 @@
-// Command etcdliar is a faulty pbftd for tests. It runs the etcd application and keeps the correct state, but answers every
-// read with a well-formed falsehood. If it is built with the tag liar, PBFT_LIE makes it misbehave in the protocol too.
+// Command etcdliar is a faulty pbftd for tests. It runs the etcd application and keeps the correct state, but answers
+// every read with a well-formed falsehood. If it is built with the tag liar, PBFT_LIE makes it misbehave in the
+// protocol too.
 //
 // It writes a line to standard error the first time that it tells each kind of lie, so that a test can check that the
 // liar was really asked and really lied.

@@ -1,3 +1,5 @@
+//go:build !quick
+
 // Package perfbudget contains only tests. The tests count what a request costs in allocations and in bytes. Unlike
 // timings, these counts do not depend on the load on the machine, so a change that makes the normal case more expensive
 // reliably fails this command:
