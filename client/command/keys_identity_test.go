@@ -56,7 +56,7 @@ func TestCommandsWorkWithAPassphraseAndThroughSSHAgent(t *testing.T) {
 
 	t.Setenv("PBFT_PASSPHRASE_FILE", "right")
 	r.wants(t, exitOK, public, "key", "--protect", admin)
-	r.want(t, exitOK, "grant", "alice", alice)
+	r.want(t, exitOK, "grant", "alice", alice, "--rights", "submit,read")
 	r.wants(t, exitOK, "created", "key", "--protect", "new/bob.pem")
 	r.wants(t, exitOK, `"client":"bob"`, "--key", "new/bob.pem", "sign", "--number", "1", "op")
 	t.Setenv("PBFT_PASSPHRASE_FILE", "wrong")

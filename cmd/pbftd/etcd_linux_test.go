@@ -61,7 +61,7 @@ func TestOneCommandGivesALastingClusterWithEtcdsAPI(t *testing.T) {
 	}
 	must(0, os.Rename(path("store/local-proxy.pem"), path("store/local-proxy.pem.new"))) // The grant was interrupted.
 	putAndStop("store", syscall.SIGKILL)
-	must(0, os.MkdirAll(path("copy/data"), 0o700))
+	must(0, os.CopyFS(path("copy/data/0"), os.DirFS(path("store/data/0"))))
 	refuses("copy", "no pbft.yaml")
 	must(0, os.Link(path("store/pbft.yaml"), path("copy/pbft.yaml")))
 	refuses("copy", "exists too")

@@ -25,7 +25,7 @@ var revocationMutations = []mutation{
 		{tlsFilesFile, "x509.ParseCertificate(der)\n", "x509.ParseCertificate(der)\n		if err != nil {\n			continue\n		}\n"},
 	}},
 	{id: "m703", what: "a list that cannot be parsed is skipped", scenario: "TestAFileIsRefusedIfAPartWouldBeLost", says: "a proxy starts with a part of the file", patches: []patch{
-		{tlsFilesFile, "x509.ParseRevocationList(der)\n", "x509.ParseRevocationList(der)\n		if err != nil {\n			continue\n		}\n"},
+		{tlsFilesFile, "list, err := parseList(der)\n", "list, err := parseList(der)\n		if err != nil {\n			continue\n		}\n"},
 	}},
 	{id: "m704", what: "DER beside UTF-16 is taken for a comment", scenario: "TestAFileIsRefusedIfAPartWouldBeLost", says: "a proxy starts with a part of the file", patches: []patch{
 		{pemFile, "bytes.ContainsAny(narrow, derTags) || ", ""},
