@@ -134,7 +134,7 @@ func (d *proxy) Configuration(context.Context) (*pbftv1.GetConfigurationResponse
 }
 
 // AnswerReads implements gateway.Backend. To its clients, the proxy is a cluster of one replica.
-func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
+func (d *proxy) AnswerReads(_ int, _ string, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
 	for i, op := range ops {
 		select {
 		case d.places <- struct{}{}:
@@ -173,7 +173,7 @@ func (d *proxy) Rules() (version, epoch uint64) { return private.Of(d.key.Client
 func (d *proxy) Application() string { return private.Of(d.key.Client()).KnownApplication() }
 
 // Receipt implements gateway.Backend.
-func (d *proxy) Receipt(context.Context, string, uint64) (*pbftv1.Receipt, request.Result, error) {
+func (d *proxy) Receipt(context.Context, string, string, uint64) (*pbftv1.Receipt, request.Result, error) {
 	return nil, request.Result{}, d.Unserved("receipts")
 }
 
@@ -208,6 +208,6 @@ func (d *proxy) PrepareBackup(context.Context, uint64) (*pbftv1.PrepareBackupRes
 	return nil, d.Unserved("backups")
 }
 
-func (d *proxy) ReadBackup(context.Context, uint64, func([]byte) error) error {
+func (d *proxy) ReadBackup(context.Context, uint64, uint32, func([]byte) error) error {
 	return d.Unserved("backups")
 }

@@ -48,7 +48,7 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 		return out.Send(&pbftv1.ReadBackupResponse{Data: part})
 	}
 
-	err := a.backend.ReadBackupAs(ctx, in.GetN(), in.GetFormat(), send)
+	err := a.backend.ReadBackup(ctx, in.GetN(), in.GetFormat(), send)
 	if revoked != nil {
 		return revoked
 	}

@@ -41,7 +41,7 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 			"this replica signs at most %d receipts per second", maxReceipts)
 	}
 
-	receipt, result, err := a.backend.ReceiptFor(ctx, owner, in.GetClient(), in.GetNumber())
+	receipt, result, err := a.backend.Receipt(ctx, owner, in.GetClient(), in.GetNumber())
 	switch {
 	case err != nil:
 		return nil, errUnavailable(ctx, err)
@@ -55,10 +55,4 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 		return nil, a.outcomeError(ctx, &result, in.GetClient())
 	}
 	return &pbftv1.GetReceiptResponse{Receipt: receipt}, nil
-}
-
-func (a adapter) ReceiptFor(
-	ctx context.Context, _, client string, number uint64,
-) (*pbftv1.Receipt, request.Result, error) {
-	return a.Receipt(ctx, client, number)
 }

@@ -45,15 +45,15 @@ type Backend interface {
 		session, number uint64) (view, realSession uint64, r request.Result, err error)
 	// AnswerReads evaluates read-only operations without ordering them. It calls answer once for each operation, with this
 	// replica's own result and its epoch, or with ok set to false if the operation must be ordered instead. asker is the
-	// replica whose clients are waiting. AnswerReads retains ops and does not block. answer must neither block nor retain
-	// the result.
-	AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool))
+	// replica whose clients are waiting, and owner the name that is charged. AnswerReads retains ops and does not block.
+	// answer must neither block nor retain the result.
+	AnswerReads(asker int, owner string, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool))
 	// ClientInfo returns the lowest open number of a client, its highest executed
 	// number plus one, and the last executed sequence number.
 	ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error)
 	// Receipt returns the receipt for a request, signed by this replica. The receipt is nil unless the request was
-	// executed.
-	Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error)
+	// executed. A search of the history takes its turns under the caller's name.
+	Receipt(ctx context.Context, caller, client string, number uint64) (*pbftv1.Receipt, request.Result, error)
 
 	// Configuration returns the configurations of the current epoch and the next one.
 	Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error)
@@ -66,8 +66,8 @@ type Backend interface {
 	// PrepareBackup requests a checkpoint at sequence number n, or the next one, and reports the replica's progress.
 	PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error)
 	// ReadBackup passes the backup of a stable checkpoint at or above n to send, one part at a time. A part is valid only
-	// until send returns.
-	ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error
+	// until send returns. The caller understands all formats up to the given one.
+	ReadBackup(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error
 
 	// Complain reports to the core that a client asks for a view change.
 	Complain()

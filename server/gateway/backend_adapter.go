@@ -57,10 +57,6 @@ func (a adapter) Follow(ctx context.Context, kind feed.Kind, from feed.Position,
 // Linked succeeds, because only a replica has peers.
 func (adapter) Linked() error { return nil }
 
-func (a adapter) AnswerReadsOf(asker int, _ string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
-	a.AnswerReads(asker, ops, answer)
-}
-
 func (a adapter) AnswerQuery(_ string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
 	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
 
@@ -72,7 +68,7 @@ func (a adapter) AnswerQuery(_ string, q wire.ReadQuery, answer func(wire.ReadAn
 		return
 	}
 
-	a.AnswerReads(a.index, [][]byte{q.Op}, func(_ int, epoch uint64, result []byte, ok bool) {
+	a.AnswerReads(a.index, "", [][]byte{q.Op}, func(_ int, epoch uint64, result []byte, ok bool) {
 		out.Epoch = epoch
 		out.Order = !ok
 		if ok {
@@ -80,10 +76,6 @@ func (a adapter) AnswerQuery(_ string, q wire.ReadQuery, answer func(wire.ReadAn
 		}
 		answer(out)
 	})
-}
-
-func (a adapter) ReadBackupAs(ctx context.Context, n uint64, _ uint32, send func(part []byte) error) error {
-	return a.ReadBackup(ctx, n, send)
 }
 
 func (adapter) RetryAfter() time.Duration      { return 0 }

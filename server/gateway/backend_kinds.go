@@ -39,13 +39,9 @@ type Replica interface {
 	// CatchUp waits until the replica has executed every batch that it has prepared so far.
 	CatchUp(ctx context.Context) error
 
-	// AnswerReadsOf is like AnswerReads, but charges the reads to a client's name.
-	AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool))
 	// AnswerQuery is like AnswerReads for a single read, but tells the application who is reading, and can answer as of a
 	// given batch. The answer has the result, never just its digest.
 	AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer))
-	// ReceiptFor is like Receipt, but a search of the history takes its turns under the caller's name.
-	ReceiptFor(ctx context.Context, caller, client string, number uint64) (*pbftv1.Receipt, request.Result, error)
 	// IDsFrom returns up to limit of the ids that belong to the same name as first, starting at first. It also returns
 	// the version of the rules in force.
 	IDsFrom(ctx context.Context, first string, limit int) (ids []string, rulesVersion uint64, err error)
@@ -53,8 +49,6 @@ type Replica interface {
 	ServiceIDs(ctx context.Context, name string) (clienttable.ServiceIDs, error)
 	// Proofs returns a page of the proofs of the epochs after the given one, and reports whether more follow.
 	Proofs(after uint64) (proofs [][]byte, more bool)
-	// ReadBackupAs is like ReadBackup, for a caller that understands all formats up to the given one.
-	ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error
 	// Trace returns parts of the replica's record of when it sent and received messages.
 	Trace(ctx context.Context, in *pbftv1.GetTraceRequest) (*pbftv1.GetTraceResponse, error)
 

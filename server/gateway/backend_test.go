@@ -229,7 +229,7 @@ func (f *fake) ClientInfo(_ context.Context, client string) (low, next, last uin
 	return f.low, next, f.next, nil
 }
 
-func (f *fake) Receipt(_ context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
+func (f *fake) Receipt(_ context.Context, _, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
 	_, r := f.look(client, 0, number)
 	if r.Status != request.StatusOK {
 		return nil, r, nil
@@ -237,7 +237,7 @@ func (f *fake) Receipt(_ context.Context, client string, number uint64) (*pbftv1
 	return &pbftv1.Receipt{Client: client, Number: number, N: r.N, Result: r.Value}, r, nil
 }
 
-func (f *fake) AnswerReads(_ int, ops [][]byte, answer func(int, uint64, []byte, bool)) {
+func (f *fake) AnswerReads(_ int, _ string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
 	for i, op := range ops {
 		answer(i, 0, append([]byte("read "), op...), string(op) != "write")
 	}
@@ -277,7 +277,7 @@ func (f *fake) PrepareBackup(_ context.Context, n uint64) (*pbftv1.PrepareBackup
 	return &pbftv1.PrepareBackupResponse{N: max(n, 128), Stable: 128}, nil
 }
 
-func (f *fake) ReadBackup(ctx context.Context, n uint64, send func([]byte) error) error {
+func (f *fake) ReadBackup(ctx context.Context, n uint64, _ uint32, send func([]byte) error) error {
 	for range n {
 		if err := send(make([]byte, 1<<20)); err != nil {
 			return err

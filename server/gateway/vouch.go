@@ -154,7 +154,7 @@ func (v *vouching) read(peer int, reads []*message.Read) {
 	}
 
 	var answered atomic.Int32
-	v.s.backend.AnswerReadsOf(peer, reads[0].Owner, ops, func(i int, epoch uint64, result []byte, ok bool) {
+	v.s.backend.AnswerReads(peer, reads[0].Owner, ops, func(i int, epoch uint64, result []byte, ok bool) {
 		out[i].ID = reads[i].ID
 		out[i].Epoch = epoch
 		if ok {

@@ -107,7 +107,7 @@ func (q *quorumReads) begin(
 		return
 	}
 
-	q.s.backend.AnswerReadsOf(q.s.index, owner, [][]byte{op}, func(_ int, epoch uint64, result []byte, ok bool) {
+	q.s.backend.AnswerReads(q.s.index, owner, [][]byte{op}, func(_ int, epoch uint64, result []byte, ok bool) {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		switch {

@@ -122,14 +122,14 @@ func (l *epochLab) wantSilence(which []int, words ...string) {
 		if _, _, r, err := b.Lookup(ctx, "admin", 0, 1); err == nil {
 			l.t.Errorf("replica %d returned the outcome %+v, want a refusal", i, r)
 		}
-		if _, _, err := b.Receipt(ctx, "admin", 1); err == nil {
+		if _, _, err := b.Receipt(ctx, "", "admin", 1); err == nil {
 			l.t.Errorf("replica %d served a request for a receipt, want a refusal", i)
 		}
-		if err := b.ReadBackup(ctx, 0, func([]byte) error { return nil }); err == nil {
+		if err := b.ReadBackup(ctx, 0, 1, func([]byte) error { return nil }); err == nil {
 			l.t.Errorf("replica %d served a backup, want a refusal", i)
 		}
 		read := make(chan bool, 1)
-		b.AnswerReads(i, [][]byte{[]byte("get")}, func(_ int, _ uint64, _ []byte, ok bool) { read <- ok })
+		b.AnswerReads(i, "", [][]byte{[]byte("get")}, func(_ int, _ uint64, _ []byte, ok bool) { read <- ok })
 		if <-read {
 			l.t.Errorf("replica %d answered a read, want a refusal", i)
 		}
@@ -179,7 +179,7 @@ func TestAnotherProgramKeepsTheAnswersFromBeforeAnOrderlyStop(t *testing.T) {
 		l.app = steps(10)
 		l.start(0, 1, 2)
 		l.awaitVotes(0, 0, 1, 2)
-		if err := l.replicas[0].Backend().ReadBackup(t.Context(), 0, func([]byte) error { return nil }); err != nil {
+		if err := l.replicas[0].Backend().ReadBackup(t.Context(), 0, 1, func([]byte) error { return nil }); err != nil {
 			t.Errorf("cannot back up the stable checkpoint: %v", err)
 		}
 		l.start(3)

@@ -74,14 +74,9 @@ func (b served) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBac
 	return got, nil
 }
 
-// ReadBackup calls ReadBackupAs with version 1 of the file format.
-func (b served) ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error {
-	return b.ReadBackupAs(ctx, n, 1, send)
-}
-
-// ReadBackupAs calls send with successive parts of a backup, which holds the state of a stable checkpoint at n or above
+// ReadBackup calls send with successive parts of a backup, which holds the state of a stable checkpoint at n or above
 // and its proof. format is the newest version of the file format that the caller can read.
-func (b served) ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
+func (b served) ReadBackup(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 

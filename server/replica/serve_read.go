@@ -95,13 +95,8 @@ func (x *executor) resumeRead(asker int, r *driver.Read, refuse func(int)) {
 	x.mu.Unlock()
 }
 
-// AnswerReads is like AnswerReadsOf, for reads that belong to no name.
-func (b served) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
-	b.AnswerReadsOf(asker, "", ops, answer)
-}
-
-// AnswerReadsOf queues reads for the executor, where they count against the owner's part of the asker's share.
-func (b served) AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
+// AnswerReads queues reads for the executor, where they count against the owner's part of the asker's share.
+func (b served) AnswerReads(asker int, owner string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
 	// The floor is fixed when the reads arrive. They need not reflect later writes, and could wait for ever if they
 	// chased a rising floor.
 	floor := b.readFrom.Load()

@@ -59,14 +59,9 @@ func (x *executor) findReceipt(ctx context.Context, caller, client string, numbe
 	})
 }
 
-// Receipt is like ReceiptFor, for a client that asks about its own request.
-func (b served) Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
-	return b.ReceiptFor(ctx, request.OwnerOf(client), client, number)
-}
-
-// ReceiptFor returns a signed receipt for a request, together with its result. The receipt is nil unless the request
+// Receipt returns a signed receipt for a request, together with its result. The receipt is nil unless the request
 // was executed.
-func (b served) ReceiptFor(
+func (b served) Receipt(
 	ctx context.Context, caller, client string, number uint64,
 ) (*pbftv1.Receipt, request.Result, error) {
 	found, err := b.exec.findReceipt(ctx, caller, client, number)
