@@ -118,6 +118,8 @@ func Open(o Options) (*DB, error) {
 	}
 	if o.ReadOnly {
 		d.fs = lookFS{d.fs}
+	} else {
+		d.fs = markerFS{d.fs}
 	}
 
 	if o.ReadOnly || o.MustExist {
