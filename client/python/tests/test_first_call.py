@@ -61,7 +61,7 @@ class FirstCallTest(ClusterTest):
         self.serve("READ", lambda call: self.take(0.9, call), at=[NEAR])
 
         calls = Calls(self.connect(), "shop")
-        await calls.position(deadline())
+        await calls.cluster.confirm(deadline())
         await settle()
         self.distant.set()
         await settle()
