@@ -98,6 +98,10 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 		recipe = []string{".", filepath.Join(loader, "main.go"), filepath.Join(loader, "calls.go")}
 	case "holder":
 		recipe = []string{".", filepath.Join(root, "tools/faults/holder/main.go")}
+	case "forger":
+		if _, err := os.Stat(filepath.Join(tree, recipe[1])); err != nil { // Release 0.11 has it in another folder.
+			recipe = []string{".", "./internal/testing/forge/forger"}
+		}
 	case "till":
 		recipe = []string{".", filepath.Join(root, "tools/lifecycle/till/main.go")}
 	}
