@@ -106,7 +106,7 @@ func TestEveryParameterOfOpenAPIIsAccepted(t *testing.T) {
 				value = "1.0_0123456789abcdef_0123456789abcdef"
 			}
 
-			if path == "/v1/history" && param.Name != "key" {
+			if path == "/v1/history" && !strings.HasPrefix(param.Name, "key") {
 				value += "&key=k"
 			}
 

@@ -164,7 +164,7 @@ func TestANewcomerNeverTakesOverAnotherSpace(t *testing.T) {
 		`already has 256 spaces`:      full,
 	} {
 		list, err := NewChange(settingsOf("north=N"), settingsOf("east=E north=N"), nil).Apply(old)
-		if err == nil || !strings.Contains(err.Error(), want) || !reflect.DeepEqual(list, old) {
+		if err == nil || !strings.Contains(err.Error(), want) || !reflect.DeepEqual(statemachine.Spaces(list), old) {
 			t.Errorf("got %d spaces and %v, want the same spaces and %q", len(list), err, want)
 		}
 	}
