@@ -13,7 +13,6 @@ import {
   type Read,
   type Submit,
 } from "./kv.js";
-import type { AddOptions } from "./options.js";
 import type { Answer, Receipt } from "./results.js";
 import { guardText } from "./text.js";
 
@@ -178,11 +177,18 @@ export async function runAtomically(
   return guardText({ values, valueBytes, outcome }, "values", "valueBytes");
 }
 
+/** The options of `Client.add` that become part of its operation. */
+interface AddTerms {
+  min?: number | bigint | string | undefined;
+  ttlSeconds?: number | undefined;
+  fromFloor?: boolean | undefined;
+}
+
 export async function addTo(
   submit: Submit,
   key: string | Uint8Array,
   amount: number | bigint | string,
-  { min, ttlSeconds, fromFloor = false }: AddOptions,
+  { min, ttlSeconds, fromFloor = false }: AddTerms,
 ): Promise<bigint> {
   const optional = { ...(min !== undefined && { min }), ...(ttlSeconds !== undefined && { ttlSeconds }) };
   const op = toBytes(encodeStep({ op: "add", key, amount, fromFloor, ...optional }));
