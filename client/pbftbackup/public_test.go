@@ -141,6 +141,7 @@ func TestTheAPIHasNoTypeThatAnotherModuleCannotName(t *testing.T) {
 	seen := map[reflect.Type]bool{}
 	for _, aliased := range []any{
 		pbftclient.Grant{}, pbftclient.Change{}, pbftclient.RightRead, pbftclient.ProposalID{}, pbftclient.ProposalOpen,
+		config.Config{}, config.Node{}, config.Endpoint{}, config.Value{},
 	} {
 		seen[reflect.TypeOf(aliased)] = true
 	}
@@ -150,7 +151,7 @@ func TestTheAPIHasNoTypeThatAnotherModuleCannotName(t *testing.T) {
 			return
 		}
 		seen[x] = true
-		if strings.Contains(x.PkgPath(), "pbft/internal/") {
+		if strings.Contains(x.PkgPath(), "/pbft/") && strings.Contains(x.PkgPath(), "/internal/") {
 			t.Errorf("%s has the internal type %v", path, x)
 		}
 		switch x.Kind() {

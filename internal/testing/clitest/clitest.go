@@ -91,8 +91,9 @@ func requireDocumented(t *testing.T, page string, v any) {
 	}
 }
 
-// pagePath is the absolute path of docs/scripting.md. It is determined before any test changes the directory.
-var pagePath, _ = filepath.Abs("../../../docs/scripting.md")
+// pagePath is the absolute path of docs/scripting.md, as seen from client/command and server/command. It is determined
+// before any test changes the directory.
+var pagePath, _ = filepath.Abs("../../docs/scripting.md")
 
 func readPage(t *testing.T) string {
 	t.Helper()
