@@ -34,7 +34,8 @@ var (
 	// notForUsers matches the paths of tests, tools and generated files, and of the pages that describe earlier releases
 	// or quote the bytes of formats.
 	notForUsers = regexp.MustCompile(`(^|/)(\.\w.*|testdata|tests?|node_modules|dist|bin|build)$|[_.]test\.\w+$|` +
-		`^(api|gen|tools|server/internal/sim|internal/testing|docs/(api|(upgrade|commands|encoding|log-format)\.md))$`)
+		`^(gen|tools|client/internal/liar|server/internal/(sim|testing)|internal/testing)$|` +
+		`^(docs/(api|(upgrade|commands|encoding|log-format)\.md))$`)
 	textFile = regexp.MustCompile(`\.(md|ya?ml|json|js|ts|py|html|proto|service)$`)
 	verb     = regexp.MustCompile(`%[-+#.\d]*(?:\[(\d+)\])?[a-zA-Z%]`)
 )
@@ -73,7 +74,7 @@ func messagesIn(t *testing.T, name, source string) (found []message) {
 		t.Fatal(err)
 	}
 	a := assembler{names: map[string]string{"Self": "pbftd", "Other": "pbft"}, used: map[ast.Expr]bool{}}
-	if file.Name.Name == "pbft" {
+	if path.Dir(name) == "client/command" {
 		a.names = map[string]string{"Self": "pbft", "Other": "pbftd"}
 	}
 	for node := range ast.Preorder(file) {
@@ -147,11 +148,11 @@ func (a assembler) call(e *ast.CallExpr) string {
 }
 
 func TestMessagesAreAssembledFromTheirParts(t *testing.T) {
-	const source = `package pbft
+	const source = `package command
 		var _ = fmt.Errorf("%d%%: run %q, or "+"%[3]s key", n, p.line("member", "list", id), p.names.Other)
 		var _ = wrap(errors.New("see " + "docs/keys.md"))`
 	var got []string
-	for _, m := range messagesIn(t, "x.go", source) {
+	for _, m := range messagesIn(t, "client/command/x.go", source) {
 		got = append(got, m.text)
 	}
 	if want := []string{`X%: run "pbft member list X", or pbftd key`, "see docs/keys.md"}; !slices.Equal(got, want) {

@@ -89,7 +89,7 @@ func TestTheExamplesOfEveryPageCanBePasted(t *testing.T) {
 }
 
 func TestTheExamplesInMessagesCanBePasted(t *testing.T) {
-	for _, dir := range []string{"client", "config", "examples", "internal", "server"} {
+	for _, dir := range []string{"client", "cmd", "config", "examples", "internal", "server"} {
 		check(t, fs.WalkDir(os.DirFS(".."), dir, func(file string, _ fs.DirEntry, err error) error {
 			if strings.HasSuffix(file, ".go") && !strings.HasSuffix(file, "_test.go") {
 				for _, text := range stringLiterals(read(t, "../"+file)) {

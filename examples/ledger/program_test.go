@@ -73,6 +73,11 @@ func (c *contender) apply(timeUS int64, ops ...statemachine.Op) string {
 	c.results.Reset()
 	c.events = c.events[:0]
 	timers := c.TakeDue(timeUS)
+	if _, isProgram := c.app.(*program.App); isProgram { // A program's timers stay set until it has handled them.
+		for _, timer := range timers {
+			_ = c.SetTimer(timer.Key, timer.AtUS) // The store has no limit.
+		}
+	}
 	c.app.Apply(&statemachine.Batch{TimeUS: timeUS, Version: 1, Ops: ops, Timers: timers}, c, &c.results)
 	return string(c.results.Get(0))
 }
