@@ -10,6 +10,7 @@
 //   - [github.com/pbft-go/pbft/config] reads pbft.yaml, which tells a client the replicas' addresses and keys.
 //   - [github.com/pbft-go/pbft/gen/pbft/v1] has the generated gRPC stubs, for callers of a proxy.
 //   - [github.com/pbft-go/pbft/client/pbftbackup] takes and verifies backups.
+//   - [github.com/pbft-go/pbft/crypto] has the ids, digests and keys that the other packages mention.
 //
 // # Replicate your own application
 //
@@ -23,7 +24,6 @@
 //
 // # Everything else
 //
-// Any other package can be imported only because the commands need it, or because those above mention its types, and
-// may change in any release. To learn the protocol from the code, begin with
-// [github.com/pbft-go/pbft/server/internal/consensus].
+// Any other package can be imported only because the commands need it, and may change in any release. To learn the
+// protocol from the code, begin with [github.com/pbft-go/pbft/server/internal/consensus].
 package pbft

@@ -14,13 +14,15 @@ import (
 )
 
 type (
-	// A Config holds the validated contents of a file, with its defaults applied.
+	// A Config holds the validated contents of a file, with its defaults applied. This lists its fields and methods:
+	//
+	//	go doc github.com/pbft-go/pbft/internal/cluster/config.Config
 	Config = config.Config
-	// A Node is one replica, with its addresses and its public key.
+	// A Node is one replica. It has a Host, a Port for clients, a PeerPort and a public Key, unless it is Removed.
 	Node = config.Node
-	// An Endpoint is an address on which the command-line client listens for replies.
+	// An Endpoint is the Host and the Port on which the command-line client listens for replies.
 	Endpoint = config.Endpoint
-	// A Value is one of the settings on which all replicas must agree.
+	// A Value is the Name and the Value of a setting on which all replicas must agree.
 	Value = config.Value
 )
 

@@ -1,5 +1,5 @@
-// Package crypto is an implementation detail that defines what clients and replicas must compute identically: canonical
-// encodings, digests, Merkle trees and Ed25519 signatures.
+// Package crypto defines what clients and replicas must compute identically: canonical encodings,
+// digests, Merkle trees and Ed25519 signatures.
 //
 // The canonical encoding has a fixed field order. Integers are big-endian and of fixed width, a string is a u32
 // length followed by its bytes, and a list is a u32 count followed by its items. Only values that are hashed as

@@ -5,10 +5,25 @@
 package main
 
 import (
+	"fmt"
 	"os"
+
+	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/server/command"
 )
 
-func main() { os.Exit(command.Main(cli.As(os.Args[0], "server", "client"))) }
+func main() {
+	os.Exit(command.Main(cli.As(os.Args[0], "server", "client"), elsewhere("demo"), elsewhere("etcd")))
+}
+
+// elsewhere stands in for a command that only pbftd has, and says how to run that.
+func elsewhere(name string) *cobra.Command {
+	return &cobra.Command{
+		Use: name, Short: "Not here, but in ./cmd/pbftd", DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return cli.Misused(fmt.Errorf("%s also needs a client, so run: go run -tags pebblegozstd ./cmd/pbftd %[1]s", name))
+		},
+	}
+}

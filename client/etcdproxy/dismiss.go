@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
-// This file applies package dismiss to etcd's calls, while the proxy is cut off from the cluster.
+// This file applies an ingress.Dismisser to etcd's calls, while the proxy is cut off from the cluster.
 
 // cutOff returns the error for a call that the proxy refuses because it has lost the cluster, or nil.
 func (s *store) cutOff() error {

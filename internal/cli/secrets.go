@@ -18,7 +18,7 @@ var (
 )
 
 // refuseSecrets returns an error if the command line has a private key in place of a path, or a password in an address.
-// A command would take such a value apart, and its messages could quote pieces that package redact cannot recognise.
+// A command would take such a value apart, and its messages could quote pieces that escape.Redact cannot recognise.
 func refuseSecrets(cmd *cobra.Command, args []string) (err error) {
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
 		if err == nil && flag.Changed {

@@ -9,7 +9,7 @@ import (
 )
 
 // Store is the state of an application that runs without a replica, for example in the application's tests. It
-// supports all functions of package statemachine, and SetLimit gives it a size limit.
+// is a [statemachine.State] that supports all functions of that package, and its method SetLimit gives it a size limit.
 type Store struct{ *merkle.Store }
 
 // NewStore returns an empty store with no size limit.

@@ -40,8 +40,8 @@ func RefusesGroup(err error, g *request.GroupView) bool {
 	return g.Count == 0
 }
 
-// RefusesKind is like [Refuses], for one request. Administration is exempt from low disks, because it may take a vote
-// to stop whatever is filling them. A server that has room also orders reads, which is rarely necessary.
+// RefusesKind is like [RefusesGroup], for one request. Administration is exempt from low disks, because it may take a
+// vote to stop whatever is filling them. A server that has room also orders reads, which is rarely necessary.
 func RefusesKind(err error, kind request.Kind) bool {
 	if !IsLowDisk(err) {
 		return err != nil

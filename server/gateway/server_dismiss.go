@@ -7,8 +7,8 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// This file applies package dismiss to the calls of a proxy. Feeds watch for the rounds themselves, and all other
-// streams end with their connections.
+// This file applies an ingress.Dismisser to the calls of a proxy. Feeds watch for the rounds themselves, and all
+// other streams end with their connections.
 
 // untilDismissed refuses a call if the proxy is cut off from the cluster. Otherwise it returns a context that expires
 // if that happens. method is the call's gRPC method, if it has one.

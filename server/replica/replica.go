@@ -26,7 +26,6 @@
 //	start_*.go               the configuration file, the version of the rules, the keys, the listeners and restarts
 //	application.go           hosting the application
 //	loop.go, executor.go     the two main goroutines
-//	executor_timers.go       resting between slow batches of timers
 //	serve_*.go               calls from the gateway
 //	disk.go, disk_*.go       the data directory
 //	replay.go, replay_*.go   giving the same answers after a restart, and withholding them if the state is in doubt

@@ -1,5 +1,5 @@
-// Package config reads the configuration file, pbft.yaml. It applies defaults, validates the values and their
-// combinations, and reports each problem with its file, line, key and value.
+// Package config implements the public package of that name, which reads pbft.yaml. It applies defaults, validates the
+// values and their combinations, and reports each problem with its file, line, key and value.
 //
 // Replicas, clients and programs that embed a replica all read the same file, with [Load] or [Parse].
 // docs/configuration.md describes every key.

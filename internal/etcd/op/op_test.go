@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The golden vectors of this encoding are in package app, together with those of the state.
+// The golden vectors of this encoding are in server/internal/etcd, together with those of the state.
 
 func put(key string) Request { return Request{Kind: Put, Span: Span{Key: []byte(key)}} }
 

@@ -1,5 +1,5 @@
-// Package rules holds every version of the rules by which replicas execute administrative requests: the texts of
-// their results, and the validation of settings.
+// Package rules holds every version of the rules by which replicas execute requests: what each version adds, the
+// texts of the administrative results, and the validation of settings.
 //
 // A result is stored in the client table and hashed into the history, so its text is part of the replicated state. A
 // replica that replays an old log, or runs alongside replicas of an earlier release, must accept exactly the same
@@ -11,7 +11,7 @@
 // reason, this package shares no validation code with packages config and crypto, which are free to change. Nor
 // does it rely on library behaviour that could differ between releases of Go.
 //
-// Versions 2 to 9 only add to version 1, so the code here is what a cluster under the newest rules runs. Two frozen
+// Later versions only add to version 1, so the code here is what a cluster under the newest rules runs. Two frozen
 // packages hold what a reader can skip: v0 validates settings under version 0, and unicode15 pins the Unicode tables.
 //
 // Execution depends on this package in two main ways: [ReadChange] validates the settings of a change, and every

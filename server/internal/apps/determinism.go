@@ -12,7 +12,7 @@ import (
 
 // The check of determinism finds the first batch that an application does not always execute in the same way.
 //
-// A [Checker] takes the place of the application. It has many instances of the application execute each batch on the
+// A DeterminismChecker takes the place of the application. It has many instances of it execute each batch on the
 // same state, undoing the changes each time, and compares what they wrote, answered and emitted. It also compares these
 // outcomes with what replicas have recorded for the batch. All instances share one state, so only their caches need
 // extra memory.

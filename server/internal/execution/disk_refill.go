@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
-// This file connects the history to package refill, which fetches what is missing from other replicas.
+// This file connects the history to the Refiller, which fetches what is missing from other replicas.
 
 // Refilled reports a set of batches that were missing or damaged.
 type Refilled struct {

@@ -18,9 +18,9 @@ import (
 // A replica that lacks something asks all voters what they hold, and then fetches one page at a time, newest first. It
 // keeps the parts that the history tree proves. For any others, it asks the remaining voters to confirm the page.
 //
-//	refill.go   what to fetch, from whom and when
-//	page.go     receiving and verifying a page
-//	serve.go    answering other replicas
+//	refill.go         what to fetch, from whom and when
+//	refill_page.go    receiving and verifying a page
+//	refill_serve.go   answering other replicas
 
 // A RefillStore is a replica's history.
 type RefillStore interface {

@@ -1,5 +1,5 @@
-// Package log is the default application. It appends every operation to a log, and returns the operation's
-// zero-based position as a decimal number.
+// Package log is the application that appends every operation to a log. It is the default, and returns the
+// operation's zero-based position as a decimal number.
 //
 // The application does not store the operations, because the replicas keep the ordered log anyway. Its state is
 // just the length of the log and a hash chain over it.
