@@ -38,6 +38,12 @@ func (k *checker) checkApprovals(x *consensus.Exec, out *execution.Output) {
 		return
 	}
 	r := &k.history.rights
+	revoked := map[string]bool{}
+	for _, g := range out.Grants {
+		before, exists := r.grants[g.Name]
+		revoked[g.Name] = exists && before.Rights == 0
+	}
+
 	var grants []request.Grant
 	for _, req := range r.requests {
 		switch p := k.countApproval(x, req); {
@@ -52,8 +58,14 @@ func (k *checker) checkApprovals(x *consensus.Exec, out *execution.Output) {
 		}
 	}
 	r.requests = nil
+
+	// The first batch after a raise begins by lowering the ids of the revoked names, which needs no approval.
+	enacted := out.Grants
+	for len(enacted) > len(grants) && enacted[0].Rights == 0 && revoked[enacted[0].Name] {
+		enacted = enacted[1:]
+	}
 	same := func(a, b request.Grant) bool { return a.Name == b.Name && a.Key == b.Key && a.Rights == b.Rights }
-	if !slices.EqualFunc(out.Grants, grants, same) {
+	if !slices.EqualFunc(enacted, grants, same) {
 		k.fail("I28", "batch %d enacts the grants %v, but the board approved %v", x.N, out.Grants, grants)
 	}
 	if next := out.Executed.Next; next != nil && !bytes.Equal(next.Settings, r.settings) {
