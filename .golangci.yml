@@ -23,7 +23,12 @@ linters:
     depguard:
       rules:
         core:
-          files: ["**/internal/consensus/*.go", "**/protocol/message/*.go", "**/protocol/replies/*.go", "!$test"]
+          files:
+            - "**/internal/consensus/*.go"
+            - "**/protocol/message/*.go"
+            - "**/protocol/replies/*.go"
+            - "!**/protocol/replies/grievance.go" # It is told the time as a time.Duration.
+            - "!$test"
           deny: # a package is denied with all below it
             - {pkg: context, desc: &pure "the same inputs must give the same effects: take what it gives as part of an input"}
             - {pkg: crypto/rand, desc: *pure}

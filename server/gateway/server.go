@@ -25,7 +25,6 @@ import (
 	"github.com/pbft-go/pbft/internal/net/httpguard"
 	"github.com/pbft-go/pbft/internal/net/oneport"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/wire"
 	"github.com/pbft-go/pbft/server/internal/auth"
 )
@@ -150,7 +149,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
 
-	s.vouching = &vouching{s: s, issuer: message.NewVoucherIssuer(), routes: map[sessionKey][]clientRoute{}}
+	s.vouching = &vouching{s: s, issuer: newIssuer(), routes: map[sessionKey][]clientRoute{}}
 	s.subscriptions = &subscriptions{s: s, byID: map[uint64]*subscription{}}
 	s.reads = newQuorumReads(s)
 	s.rollCalls = &rollCalls{s: s, byID: map[uint64]*rollCall{}}

@@ -62,7 +62,7 @@ func (s *Server) send(to int, m message.Message) bool { return s.o.Send != nil &
 // (extensions.md 4.10).
 type vouching struct {
 	s      *Server
-	issuer *message.VoucherIssuer
+	issuer *issuer
 
 	mu     sync.Mutex
 	routes map[sessionKey][]clientRoute // routes has at most one route per session and peer, to bound the MACs.

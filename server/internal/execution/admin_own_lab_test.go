@@ -222,7 +222,7 @@ func (l *league) amend(next terms, leaves string) string {
 
 // seal replaces the settings as a recovery does.
 func (l *league) seal(next terms) string {
-	if err := l.Engine.CheckEndings(l.terms.encode(), next.encode()); err != nil {
+	if err := l.CheckEndings(l.terms.encode(), next.encode()); err != nil {
 		return rules.Refusal(err)
 	}
 

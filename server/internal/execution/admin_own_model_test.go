@@ -180,7 +180,7 @@ func (m *ownersModel) grantSome() (name, result string) {
 // draft is withheld, because the rules cannot tell.
 func (m *ownersModel) rekeySome() string {
 	name := m.someName()
-	if info := m.Engine.DescribeName(name); info.Rights != 0 {
+	if info := m.DescribeName(name); info.Rights != 0 {
 		by, _ := m.someAgent(name)
 		key := m.newKey()
 		g := grantFor(name, key, info.Rights, info.IDs)
@@ -228,7 +228,7 @@ func (m *ownersModel) submitGrant(by, party int, name string, key int, op []byte
 	case !voted && (c.barred || (isAdmin && !c.own)):
 		m.t.Fatalf("%q was granted without the vote that it needs", name)
 	case !c.own:
-		if owner := m.partyCalled(m.Engine.OrganisationOf(name)); owner != noParty || m.terms.names[party] == "" {
+		if owner := m.partyCalled(m.OrganisationOf(name)); owner != noParty || m.terms.names[party] == "" {
 			c.party = owner
 		}
 	}

@@ -99,7 +99,7 @@ func wantSpaces(t *testing.T, when string, list statemachine.Spaces, want string
 
 func TestNoRequestGetsAheadOfTheFoundersSpaces(t *testing.T) {
 	l := newLab(t, newKV(), jointStore)
-	wantSpaces(t, "before the first batch", l.Engine.FirstSpaces(), foundersSpaces)
+	wantSpaces(t, "before the first batch", l.FirstSpaces(), foundersSpaces)
 	overlapping := request.ConfigOp{Space: &request.Space{Prefix: "n", Writers: []string{"a"}}}
 	if l.Rehearse(&overlapping, keyOfClient(0), 0).Rejection == nil {
 		t.Error("a dry run overlooks the spaces")
@@ -110,7 +110,7 @@ func TestNoRequestGetsAheadOfTheFoundersSpaces(t *testing.T) {
 	if got := string(out.Blocks[0].Results[0].Value); got != "ERROR "+statemachine.ErrNotWriter.Error() {
 		t.Errorf("south's administrator got %q in the first batch", got)
 	}
-	wantSpaces(t, "after the first batch", append(l.spaces(), l.Engine.FirstSpaces()...), foundersSpaces)
+	wantSpaces(t, "after the first batch", append(l.spaces(), l.FirstSpaces()...), foundersSpaces)
 
 	c := tenantsOf(t, l)
 	c.hire(1, "erp@south")

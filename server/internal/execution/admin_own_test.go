@@ -159,7 +159,7 @@ func TestAnOwnGrantCannotTakeTheKeyOfAnOpenProposal(t *testing.T) {
 func TestAWithheldGrantCannotUndoARevocation(t *testing.T) {
 	l := newLeague(t, fourOrganisations(10))
 	l.admit(ofNorth, "erp@north", maySubmit, 1)
-	rekey := new(grantFor("erp@north", 99, maySubmit, 1)).AppendCitingOp(nil, l.Engine.DescribeName("erp@north").Revision)
+	rekey := new(grantFor("erp@north", 99, maySubmit, 1)).AppendCitingOp(nil, l.DescribeName("erp@north").Revision)
 	l.want(l.do(ofNorth, rekey), "granted")
 	l.want(l.do(ofNorth, rekey), "granted")
 	l.want(l.try(ofNorth, "erp@north", 0, 0), "revoked")

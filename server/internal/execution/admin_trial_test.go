@@ -39,7 +39,7 @@ func TestTheTrialOfAnUpgradeChangesNothing(t *testing.T) {
 		"no?":       func() string { return "no" + strings.Repeat("\xff", 2*rules.MaxFailure) },
 		"the index": func() string { panic("the index") },
 	} {
-		got := l.Engine.TryUpgrade(upgrade, &request.Program{}, 0)
+		got := l.TryUpgrade(upgrade, &request.Program{}, 0)
 		if !strings.HasSuffix(got, want) || (got == "") != (want == "") || !utf8.ValidString(got) {
 			t.Errorf("the trial gave %.80q, want %q", got, want)
 		}

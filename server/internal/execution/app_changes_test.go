@@ -170,7 +170,7 @@ func TestWhatCannotBeMirroredIsRefusedWithTheRemedy(t *testing.T) {
 		`under ["a/"]`:           newLab(t, setter{prefix: "a/"}, withChanges),
 		"needs rules_version 7":  newLab(t, setter{}, version2),
 	} {
-		if err := l.Engine.CheckMirror("a"); err == nil || !strings.Contains(err.Error(), want) {
+		if err := l.CheckMirror("a"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
@@ -207,7 +207,7 @@ func TestTheChangesAndThePastOfKVEqualItsStates(t *testing.T) {
 	}
 	random := rand.New(rand.NewPCG(1, 1))
 	l := newLab(t, &hostedKV{}, withChanges)
-	l.Engine.EntriesAt(0, "", nil)
+	l.EntriesAt(0, "", nil)
 
 	copied := map[string]string{}
 	states := []map[string]string{{}}
@@ -234,7 +234,7 @@ func TestTheChangesAndThePastOfKVEqualItsStates(t *testing.T) {
 		earlier := random.Uint64N(n + 1)
 		want := maps.Clone(states[earlier])
 		maps.DeleteFunc(want, func(key, _ string) bool { return key < "b1" || key >= "c" })
-		entries, known := l.Engine.EntriesAt(earlier, "b", []byte("b1"))
+		entries, known := l.EntriesAt(earlier, "b", []byte("b1"))
 		if !known || !maps.Equal(collectEntries(t, entries), want) {
 			t.Fatalf("after batch %d, the entries as of batch %d are not %v", n, earlier, want)
 		}
@@ -243,7 +243,7 @@ func TestTheChangesAndThePastOfKVEqualItsStates(t *testing.T) {
 	// Once nobody asks any more, the writers stop paying.
 	l.tick += pastTicks
 	l.at(5_000_000, group(t, "c", 1, op{1000, "put a 1"}))
-	if _, known := l.Engine.EntriesAt(150, "", nil); known || l.changes.past.bytes > 0 {
+	if _, known := l.EntriesAt(150, "", nil); known || l.changes.past.bytes > 0 {
 		t.Error("the past is kept for a reader that has gone")
 	}
 }
@@ -267,7 +267,7 @@ func TestListingAPrefixDoesNotVisitTheRestOfTheState(t *testing.T) {
 	// A scan of the state would build a temporary index, with an allocation for each of its parts.
 	count := 0
 	allocations := testing.AllocsPerRun(1, func() {
-		entries, _ := l.Engine.EntriesAt(0, "1234", []byte("1234"))
+		entries, _ := l.EntriesAt(0, "1234", []byte("1234"))
 		count = len(collectEntries(t, entries))
 	})
 	if count != 10 || allocations > 80 {
@@ -282,7 +282,7 @@ func TestACursorIsLocatedByItsBatch(t *testing.T) {
 	}
 	l.history.dropOldest()
 
-	own := l.Engine.CursorAfter(2).Stamp
+	own := l.CursorAfter(2).Stamp
 	otherEra := feed.Stamp{Era: own.Era + 1, TimeUS: own.TimeUS}
 	for _, test := range []struct {
 		seen  uint64
@@ -294,7 +294,7 @@ func TestACursorIsLocatedByItsBatch(t *testing.T) {
 		{1, own, feed.Within}, {1, otherEra, feed.Trimmed},
 	} {
 		cursor := feed.Cursor{Position: feed.Position{Batch: test.seen + 1}, Stamp: test.stamp}
-		if got := l.Engine.Locate(cursor); got != test.want {
+		if got := l.Locate(cursor); got != test.want {
 			t.Errorf("%v has the standing %d, want %d", cursor, got, test.want)
 		}
 	}

@@ -16,7 +16,7 @@ func TestAServiceIsAdvisedToReuseIDsAndToLeaveHalfOfThemFree(t *testing.T) {
 	wantAfter := func(pause time.Duration, g request.GroupView, want clienttable.ServiceIDs) {
 		t.Helper()
 		a.at(a.timeUS+pause.Microseconds(), g)
-		if got := a.Engine.ServiceIDs("alice"); !reflect.DeepEqual(got, want) {
+		if got := a.ServiceIDs("alice"); !reflect.DeepEqual(got, want) {
 			t.Errorf("after a request of %s, the advice is %+v, want %+v", g.Client, got, want)
 		}
 	}

@@ -106,7 +106,7 @@ func wantWrites(t *testing.T, e *Engine, key string, want ...string) {
 func TestAProgramsWritesBeforeTheRaiseAreAGap(t *testing.T) {
 	l := programLab(t, rules.ProgramWritesSince-1)
 	l.one("c", 1, 1, "k=old #first")
-	if err := l.Engine.CheckWrites(); err == nil || !strings.Contains(err.Error(), "rules_version 10") {
+	if err := l.CheckWrites(); err == nil || !strings.Contains(err.Error(), "rules_version 10") {
 		t.Errorf("before the raise, the search gives %v, want the version that it needs", err)
 	}
 	if _, marked := l.store.Mark(sourcesKey); marked || bytes.Contains(l.history.entries[1].outputs, []byte("program/")) {
@@ -162,7 +162,7 @@ func TestTheWritesOfKVSurviveItsConversion(t *testing.T) {
 		l := newLab(t, newExpiringKV(), func(c *Config) { c.RulesVersion = version })
 		l.one("c", 1, 1, "put k direct")
 
-		l.Engine.RecordConversion()
+		l.RecordConversion()
 		l.sm = new(program.App)
 		l.changes = newChangeLog(l.sm)
 		l.cfg.Limits.Programs = true
@@ -171,14 +171,14 @@ func TestTheWritesOfKVSurviveItsConversion(t *testing.T) {
 		// The program's result is OK, so kv's way of deriving changes would take this for a put of "k=ruled".
 		l.one("c", 1, 2, "put k k=ruled")
 		wantWrites(t, l.Engine, "k", append([]string{`1: c 1 put "direct"`}, rest...)...)
-		if err := l.Engine.CheckWrites(); err != nil {
+		if err := l.CheckWrites(); err != nil {
 			t.Errorf("under version %d: %v", version, err)
 		}
 	}
 }
 
 func TestOnlyKVAndProgramsKeepTheHistoryOfAKey(t *testing.T) {
-	if err := newLab(t, setter{}, withWrites).Engine.CheckWrites(); err == nil {
+	if err := newLab(t, setter{}, withWrites).CheckWrites(); err == nil {
 		t.Error("a Go application's history can be searched, although nothing certifies its changes")
 	}
 }
@@ -274,7 +274,7 @@ func TestARecordCanBeStrippedOfAProgramsWrites(t *testing.T) {
 	l.one("c", 1, 2, "k=new")
 
 	for r := range l.Records(2, 3, true) {
-		l.Engine.HideWrites(r)
+		l.HideWrites(r)
 		hidden := r.Events == nil && r.Link == nil && r.Parts.Has(archive.Results) && !r.Parts.Has(archive.Events)
 		if (r.Header.N == 2 && r.Parts != archive.Whole) || (r.Header.N == 3 && !hidden) {
 			t.Errorf("batch %d has the parts %b", r.Header.N, r.Parts)

@@ -21,7 +21,7 @@ var entryMutations = []mutation{
 			{directReadFile, "page.Entries[0].Key != key", "false"},
 		}},
 	{id: "en3", what: "whoever may query reads a program's entries", pkg: "client/command",
-		scenario: "TestAProgramHidesItsEntriesFromKeysThatMayNotMirror", says: "want the missing right", patches: []patch{
+		scenario: "TestAProgramHidesItsEntriesFromKeysThatMayNotMirror", says: "exit code 0, want 3", patches: []patch{
 			{"server/gateway/api_mirror.go", "ok && replica.RunsKV() &&", "ok && replica != nil &&"},
 		}},
 	{id: "en4", what: "the trial of an upgrade keeps its changes", pkg: "server/internal/execution",

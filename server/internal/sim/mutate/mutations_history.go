@@ -27,7 +27,7 @@ var historyMutations = []mutation{
 	{id: "h5", what: "f+1 signatures prove a gap in the writes of a key", pkg: "internal/history/signedanswer", scenario: "TestOnlyAQuorumProvesAGapInTheWritesOfAKey", says: "want 3", patches: []patch{
 		{"internal/history/signedanswer/signedanswer.go", "lost := a.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES &&", "lost := paged &&"},
 	}},
-	{id: "h6", what: "the right history is enough to see a program's writes", pkg: keyHistoryTests, scenario: raiseScenario, says: "curious", patches: []patch{
+	{id: "h6", what: "the right history is enough to see a program's writes", pkg: keyHistoryTests, scenario: raiseScenario, says: "put  SECRET", patches: []patch{
 		{gatewayPackage + "/api_key_history.go", "return s.mayNow(ctx, request.RightBackup)", "return nil"},
 	}},
 	{id: "h7", what: "ReadHistory shows a program's writes to a key that may not mirror", pkg: keyHistoryTests, scenario: raiseScenario, says: "a key that may not mirror has got", patches: []patch{

@@ -35,7 +35,7 @@ var operatorMutations = []mutation{
 			{clusterIDFile, "(id == derived ||", "(true ||"},
 		}},
 
-	{id: "op5", what: "history_keep limits a log unasked", pkg: "config",
+	{id: "op5", what: "history_keep limits a log unasked", pkg: "internal/cluster/config",
 		scenario: "TestOnlyAnExplicitChoiceLimitsTheEntriesOfALog", says: "the history is limited", patches: []patch{
 			{"internal/cluster/config/history.go", "c.LogEntries != DeleteOldest", "c.Omits(\"history_keep\")"},
 		}},

@@ -3,16 +3,13 @@ package message
 import (
 	"bytes"
 	"crypto/hmac"
-	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/binary"
-	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// A VoucherIssuer lets a replica vouch for an answer that another replica passes on to a client (extensions.md 4.10).
+// This file lets a replica vouch for an answer that another replica passes on to a client (extensions.md 4.10).
 //
 // A replica gives each client a ticket and a key over their direct connection. The ticket is public, and the
 // replica can derive the key from it again, so it need not store anything per client. A voucher is a MAC under
@@ -27,48 +24,8 @@ type (
 	MAC [16]byte
 )
 
-// An VoucherIssuer issues tickets and derives their keys from a replica's secret. The secret exists only in memory, so
-// tickets become invalid when the process exits. An VoucherIssuer is safe for concurrent use.
-type VoucherIssuer struct {
-	secret Key
-
-	// Every read carries its ticket, and deriving the key costs as much as computing the voucher, so keys are cached in
-	// recent, in a slot that is chosen by the ticket. mu guards recent.
-	mu     sync.Mutex
-	recent [recentKeys]issued
-}
-
-const recentKeys = 1 << 12
-
-type issued struct {
-	ticket Ticket
-	key    Key // zero if the slot is empty
-}
-
-// NewVoucherIssuer returns an Issuer with a new random secret.
-func NewVoucherIssuer() *VoucherIssuer {
-	var i VoucherIssuer
-	_, _ = rand.Read(i.secret[:]) // never fails
-	return &i
-}
-
-// Issue returns a new ticket and its key. The ticket is random, so that a client cannot obtain the key to
-// somebody else's ticket by asking for it.
-func (i *VoucherIssuer) Issue() (t Ticket, k Key) {
-	_, _ = rand.Read(t[:]) // never fails
-	return t, i.Key(t)
-}
-
-// Key returns the key of a ticket.
-func (i *VoucherIssuer) Key(t Ticket) Key {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	r := &i.recent[binary.BigEndian.Uint16(t[:])%recentKeys]
-	if r.ticket != t || r.key == (Key{}) {
-		*r = issued{ticket: t, key: i.secret.sum(t[:], nil)}
-	}
-	return r.key
-}
+// Derive returns the key of a ticket, if k is the secret of the replica that has issued it.
+func (k *Key) Derive(t Ticket) Key { return k.sum(t[:], nil) }
 
 // Block returns the voucher for the digest of a session's results in batch n. epoch is the replica's current epoch.
 func (k *Key) Block(epoch, n uint64, client string, session uint64, results crypto.Digest) MAC {

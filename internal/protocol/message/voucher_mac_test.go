@@ -10,26 +10,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-func TestOnlyItsIssuerKnowsTheKeyOfATicket(t *testing.T) {
-	i := NewVoucherIssuer()
-	ticket, key := i.Issue()
-	if i.Key(ticket) != key {
-		t.Error("the issuer derives a different key")
-	}
-	if next, nextKey := i.Issue(); next == ticket || nextKey == key || NewVoucherIssuer().Key(ticket) == key {
-		t.Error("another client or replica has the same key")
-	}
-}
-
-func TestTicketsThatShareAPlaceKeepTheirKeys(t *testing.T) {
-	i := NewVoucherIssuer()
-	for _, ticket := range []Ticket{{}, {15: 1}, {15: 1}, {}, {15: 2}} {
-		if want := Key(i.secret.sum(ticket[:], nil)); i.Key(ticket) != want {
-			t.Errorf("ticket %x has no key, or the same key as another ticket", ticket)
-		}
-	}
-}
-
 func TestAVoucherIsValidForOnlyOneAnswer(t *testing.T) {
 	k, other, d := &Key{1}, &Key{2}, crypto.Digest{1}
 	seen := map[MAC]int{}
@@ -66,7 +46,7 @@ func TestBatchedMACsEqualIndividualMACs(t *testing.T) {
 }
 
 func TestTheSumIsHMACWithoutAllocations(t *testing.T) {
-	_, k := NewVoucherIssuer().Issue()
+	k := Key(sha256.Sum256([]byte("a key")))
 	for size := range 600 {
 		text := bytes.Repeat([]byte{byte(size), 1, 2}, size)[:size]
 		h := hmac.New(sha256.New, k[:])
