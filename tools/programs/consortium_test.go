@@ -69,7 +69,7 @@ func prepareConsortium(t *testing.T, settings ...string) *consortium {
 func (c *consortium) open() {
 	c.startAll()
 	for _, name := range []string{honest, rogue} {
-		c.decide(exitOK, "grant", name, "--key-file", name+".pem")
+		c.decide(exitOK, "grant", name, "--key-file", name+".pem", "--rights", "submit,read")
 	}
 }
 

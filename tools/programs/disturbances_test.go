@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
@@ -85,19 +86,14 @@ func (c *consortium) seal() {
 	// The timers never let the cluster stand still, so those who stopped earlier borrow the most advanced data.
 	ahead := slices.Index(reached, slices.Max(reached))
 	c.must(os.CopyFS(c.Path("copy"), os.DirFS(c.Data(ahead))))
-	for i := range c.Replicas {
-		if states[i] != states[ahead] {
-			c.vote(i, "seal", "copy", "--borrowed")
-		}
-	}
 
-	// A different vote takes a higher epoch, so finish tells the others to repeat theirs with that epoch.
-	votes := []string{voteOf(0), voteOf(1), voteOf(2), voteOf(3)}
-	advice := c.run(exitFailed, "pbftd", slices.Concat([]string{"recover", "finish"}, votes, flagsOf(0))...)
-	epoch := c.find(`repeat their command with --epoch (\d+)`, advice.stderr)
+	// A vote for a copy is for a rollback, so everybody votes again, with the same time.
+	rollback := "--rollback=" + time.Now().UTC().Format(time.RFC3339)
 	for i := range c.Replicas {
 		if states[i] == states[ahead] {
-			c.vote(i, "seal", "--epoch", epoch)
+			c.vote(i, "seal", rollback)
+		} else {
+			c.vote(i, "seal", "copy", "--borrowed", rollback)
 		}
 	}
 	c.finish(0, 1, 2, 3)
