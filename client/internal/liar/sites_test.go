@@ -19,6 +19,9 @@ import (
 
 var released = flag.String("released", "", "sites_released_test.go and truth_test.go, built against the latest release")
 
+// releasedRules is the newest version of the rules that the latest release supports.
+const releasedRules = 9
+
 // siteDelay is the one-way delay between the replicas. It is enough for them to ask for signatures with a write.
 const siteDelay = 15 * time.Millisecond
 
@@ -36,7 +39,9 @@ func trySites(t *testing.T, release string) {
 	needLoaders(t)
 
 	sites := func(c *cluster, liarIndex int) {
-		c.mixed = release != ""
+		if c.mixed = release != ""; c.mixed {
+			c.config.RulesVersion = releasedRules
+		}
 		c.runReplica = func(i int, cfg *config.Config) func() {
 			peerAddr := testport.Addr(testport.Reserve(c.t))
 			stopLink := testport.Delay(testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr()), peerAddr, siteDelay)
