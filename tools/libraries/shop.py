@@ -25,6 +25,7 @@ def submit(op: bytes) -> Receipt:
 
 
 def application(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
-    proof = submit(environ["wsgi.input"].read()).proof.encode()
+    done = submit(environ["wsgi.input"].read())
+    proof = client.receipt(done.number, client_id=done.client).proof.encode()
     start_response("200 OK", [("Content-Length", str(len(proof))), ("Worker", str(os.getpid()))])
     return [proof]

@@ -18,7 +18,7 @@ from typing import Any
 from unittest import mock
 
 from cluster import PATIENCE, Cluster, running
-from pbft_client import AsyncClient, Client, Config, RefusedError, SignedRequest, UnknownOutcomeError
+from pbft_client import AsyncClient, Client, Config, NoProofError, RefusedError, SignedRequest, UnknownOutcomeError
 from pbft_client._transport import Transport
 
 SERVER = Path(os.environ["BIN"], "pbftd")
@@ -63,7 +63,8 @@ class GroupedTest(unittest.TestCase):
         """Make concurrent writes and gets, and check their results."""
         keys = [f"shop/{os.urandom(8).hex()}" for _ in range(40)]
         with ThreadPoolExecutor(len(keys)) as pool:
-            self.assertEqual({r.proof for r in pool.map(lambda key: client.put(key, key), keys)}, {""})
+            for receipt in pool.map(lambda key: client.put(key, key), keys):
+                self.assertRaises(NoProofError, getattr, receipt, "proof")
             self.assertEqual(list(pool.map(client.get, [*keys, "absent"])), [*map(str.encode, keys), None])
 
     def test_a_process_that_is_forked_while_calls_wait_has_trips_of_its_own(self) -> None:

@@ -91,15 +91,15 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
 
 def main() -> None:
     options = json.loads(sys.argv[1])
-    service: dict[str, Any] = {"service": True} if options.get("service") else {}  # Releases may lack the option.
+    names = {"groupWrites": "group_writes", "service": "service"}
+    chosen = {own: options[name] for name, own in names.items() if name in options}  # The others keep their defaults.
     client = Client(
         options["config"],
         options.get("key"),
         client_id=options.get("clientId"),
         urls=options.get("urls", ()),
         timeout=options["timeout"] / 1000,
-        group_writes=options.get("groupWrites", False),
-        **service,
+        **chosen,
     )
     output = threading.Lock()
 

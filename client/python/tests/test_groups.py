@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import astuple, replace
 from typing import Any, NamedTuple
 from unittest import mock
 
@@ -11,6 +11,7 @@ from fakes import BATCH, ID, KEY, NEXT, ClusterTest, Json, answer, chain, config
 from pbft_client import (
     ApplicationError,
     Key,
+    NoProofError,
     Receipt,
     RefusedError,
     UnavailableError,
@@ -149,7 +150,9 @@ class LedgerTest(ClusterTest):
         """Make concurrent writes, and check that each is executed once, gets its own result, and has no proof."""
         before = len(self.used)
         receipts = await asyncio.gather(*await self.begin(*ops, key=key))
-        self.assertEqual([(r.op, r.result, r.proof) for r in receipts], [(op, op.upper(), "") for op in ops])
+        self.assertEqual([(r.op, r.result) for r in receipts], [(op, op.upper()) for op in ops])
+        for found in receipts:
+            self.assertRaises(NoProofError, getattr, found, "proof")
         self.assertEqual(sorted(op for session, op in list(self.used.values())[before:] if session), sorted(ops))
         return receipts
 
@@ -159,8 +162,8 @@ class GroupTest(LedgerTest):
         receipts = await self.write(b"a", b"b", b"a")
         (group,) = self.groups
         self.assertEqual((group.session % (1 << 32), self.singles), (0, []))
-        expected = [Receipt("shop", r.number, 1, r.op, r.op.upper(), BATCH + 1, 0, (0, 1), "") for r in group.requests]
-        self.assertEqual(receipts, expected)
+        expected = [("shop", r.number, 1, r.op, r.op.upper(), BATCH + 1, 0, (0, 1)) for r in group.requests]
+        self.assertEqual([astuple(r) for r in receipts], [(*fields, False, None) for fields in expected])
         self.assertEqual(self.client.cluster.executed, BATCH + 1)
 
     async def test_a_lone_write_is_a_group_with_a_session_of_its_own(self) -> None:

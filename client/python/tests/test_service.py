@@ -104,6 +104,7 @@ class IdsTest(ClusterTest):
 
     async def collide(self) -> str:
         """Make a write that loses one number under the name, and return the id that has executed it."""
+        await self.write(b"first")
         self.crowded["shop"] = 1
         found = await self.write()
         self.assertEqual(self.executions(b"a"), [found.client])
@@ -207,6 +208,14 @@ class CreationTest(IdsTest):
         self.assertEqual(await self.collide(), "shop/~4")
         self.assertEqual([kind for client, kind in self.sent if client == "shop/~4"], ["read", "write"])
 
+    async def test_a_script_with_one_write_creates_no_id(self) -> None:
+        self.crowded["shop"] = 1
+        self.assertEqual((await self.write()).client, "shop")
+
+    async def test_a_burst_of_first_writes_creates_an_id(self) -> None:
+        self.crowded["shop"] = 1
+        self.assertEqual([r.client for r in await asyncio.gather(self.write(), self.write())], ["shop/~4"] * 2)
+
     async def test_no_write_is_signed_for_an_id_whose_creation_is_refused(self) -> None:
         async def refuse_reads(call: Json) -> Json:
             if "kind" in call:
@@ -255,6 +264,7 @@ class CreationTest(IdsTest):
         for field, value in ("creatable", 4), ("idle", [4]):
             self.client = self.open(relays=1)
             self.advise(**{field: value})
+            await self.write()
             self.crowded["shop"] = 1
             self.assertEqual((await self.write()).client, "shop")
         self.assertNotIn("shop/~4", self.next)

@@ -98,7 +98,8 @@ export class Client {
     if (options.key && !this.clientId) throw new ConfigError("set clientId to the name to which the key was granted");
     checkClientId(this.clientId);
 
-    this.#cluster = new Cluster({ ...options }, this.clientId.replace(/\/.*/s, ""), transport);
+    const service = options.service ?? (options.groupWrites === undefined && !this.clientId.includes("/"));
+    this.#cluster = new Cluster({ ...options, service }, this.clientId.replace(/\/.*/s, ""), transport);
     this.#reader = new Reader(this.#cluster, this.#reading, (id) => this.#writer(id));
     this.#sharedReads = new SharedReads(this.#cluster);
     this.#entries = new Entries(this.#cluster, this.#reading);

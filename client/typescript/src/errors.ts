@@ -71,6 +71,11 @@ export class ConditionError extends ApplicationError {
   }
 }
 
+/** The `proof` of a write was read, but the write could share its signatures. It has been executed. */
+export class NoProofError extends PbftError {
+  override name = "NoProofError";
+}
+
 /** Somebody else holds a lock. */
 export class LockedError extends PbftError {
   override name = "LockedError";

@@ -3,7 +3,7 @@
 import { type Cluster, FINAL } from "./cluster.js";
 import { rawKey, tagged } from "./crypto.js";
 import { concat, sized, toBase64, toText } from "./encoding.js";
-import { isRefusal } from "./errors.js";
+import { isRefusal, NoProofError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { Gatherer, type Trip } from "./gatherer.js";
 import { Group } from "./group_answer.js";
@@ -46,6 +46,20 @@ export class Write {
   get size(): number {
     return REQUEST_OVERHEAD + (this.idempotencyKey === undefined ? 0 : KEY_OVERHEAD) + this.op.length;
   }
+}
+
+function refuseProof(this: Receipt): never {
+  throw new NoProofError(
+    "the write was executed, so do not repeat it, but its result has no proof, because writes share their " +
+      `signatures: the client's receipt(${this.number}, { clientId: ${JSON.stringify(this.client)} }) ` +
+      "returns it with one; to get a proof with every write, " +
+      "create the client with service: false and without groupWrites",
+  );
+}
+
+/** Makes a receipt's proof throw when it is read. It is not enumerable, so nothing that logs or copies reads it. */
+export function withoutProof(receipt: Omit<Receipt, "proof">): Receipt {
+  return Object.defineProperty(receipt, "proof", { get: refuseProof, enumerable: false }) as Receipt;
 }
 
 interface Sender {
@@ -137,7 +151,7 @@ export class Groups {
 
       numbers.succeed(number, hint);
       const text = toText(result);
-      return { client, number, kind: OPERATION, op, result, text, batch, epoch, signers: [...signers], proof: "" };
+      return withoutProof({ client, number, kind: OPERATION, op, result, text, batch, epoch, signers: [...signers] });
     });
   }
 

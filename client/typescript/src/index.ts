@@ -15,6 +15,7 @@ export {
   ConfigError,
   LockedError,
   LockLostError,
+  NoProofError,
   NumberTakenError,
   OtherHistoryError,
   OutdatedConfigError,

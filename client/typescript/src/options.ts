@@ -20,10 +20,10 @@ export interface ClientOptions {
   /** How long a call may take, in milliseconds. The default is 30 seconds. */
   timeout?: number | undefined;
   /**
-   * Set this in a service, however many processes it has. Concurrent writes then share their signatures, which is
-   * several times as fast, and processes that get in each other's way move to other ids of their name. A write's result
-   * is verified all the same, and its `client` is the id that was used. Its `proof` is empty, so call `receipt` if you
-   * need one. It does not affect `sign`, `send`, or a chosen `number`.
+   * Whether concurrent writes share their signatures, which is several times as fast, and processes that get in each
+   * other's way move to other ids of their name. It is on unless you set `groupWrites`, or a `clientId` with a suffix.
+   * A write's result is verified all the same, but has no `proof` until you fetch one with `receipt`. It does not
+   * affect `sign`, `send`, or a chosen `number`.
    */
   service?: boolean | undefined;
   /** Like `service`, but every write stays under `clientId`. */

@@ -28,7 +28,10 @@ export interface Receipt {
   readonly batch: number;
   readonly epoch: number;
   readonly signers: readonly number[];
-  /** The receipt as JSON, for `verifyReceipt` and `pbft verify`. A write that could share a group has none. */
+  /**
+   * The receipt as JSON, for `verifyReceipt` and `pbft verify`. If the write could share its signatures with others,
+   * reading it throws a NoProofError, and a copy of the receipt lacks it. See the option `service`.
+   */
   readonly proof: string;
   /**
    * True if an earlier call with the same idempotency key has executed the operation. The receipt is that call's. If

@@ -51,6 +51,8 @@ type Advice = Record<"idle" | "existing" | "creatable", number[]>;
 /** The id under which a process writes. Nobody owns an id, so the choice affects only speed. */
 export class Service<W extends Destination> {
   current: W;
+  /** How many the process has begun. */
+  writes = 0;
   readonly #moving = new Gate(() => 1);
   readonly #informants = new Turns();
   #crowded = false;
@@ -107,7 +109,8 @@ export class Service<W extends Destination> {
 
     const advice = await this.#agreedAdvice(signal);
     const idle = others(advice.idle);
-    const fresh = direct ? others(advice.creatable) : [];
+    // An id is permanent, so a script that makes a single write must not leave one behind.
+    const fresh = direct && this.writes > 1 ? others(advice.creatable) : [];
     const preferred = this.#searches < SEARCHES_AMONG_IDLE ? [idle, fresh] : [fresh, idle];
     const choices = preferred.find((ids) => ids.length > 0) ?? others(advice.existing);
     const chosen = choices[Math.floor(Math.random() * choices.length)];

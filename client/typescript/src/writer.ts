@@ -3,7 +3,7 @@ import type { Cluster } from "./cluster.js";
 import { fromBase64, quoted, toBase64, toBytes } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waiters, Waves } from "./gate.js";
-import { Groups, Write } from "./groups.js";
+import { Groups, withoutProof, Write } from "./groups.js";
 import { type Key, OPERATION, READ } from "./key.js";
 import { checkOperation, checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
@@ -117,6 +117,7 @@ export class Writer {
     }
 
     this.#grouping ||= !!order.mayGroup;
+    if (this.service) this.service.writes++;
     const job = new Job(op, order);
     for (;;) {
       // Each loss may leave less room.
@@ -329,7 +330,7 @@ export class Writer {
   /** Returns a receipt, unless the caller could mistake it for that of a success. */
   #checked(request: SignedRequest, found: Receipt, { check, kind = OPERATION, mayGroup }: Order): Receipt {
     // A program must not come to rely on the proof of a write that merely happened to go alone.
-    const receipt = mayGroup ? { ...found, proof: "" } : found;
+    const receipt = mayGroup ? withoutProof({ ...found }) : found;
     const isBlank = !receipt.result && !receipt.beginning;
     if (isBlank && (check || request.idempotency_key)) {
       const cause = new RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it");

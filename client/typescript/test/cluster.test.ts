@@ -15,7 +15,7 @@ import { outcomes, trimmedHistory } from "./scenarios/outcomes.js";
 import { primaries } from "./scenarios/primaries.js";
 import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
-import { services, servicesSurvive } from "./scenarios/service.js";
+import { defaultsSurvive, services, servicesSurvive } from "./scenarios/service.js";
 import { forking, sharing } from "./scenarios/sharing.js";
 import { sqlite } from "./scenarios/sqlite.js";
 import { store } from "./scenarios/store.js";
@@ -107,5 +107,17 @@ if (!process.env.QUICK) {
     await test("the writes of a name's many processes run exactly once", limit, (t) => servicesSurvive(t, cluster));
   } finally {
     await cluster.stop();
+  }
+
+  for (const language of LANGUAGES) {
+    cluster = new TestCluster("pbftd");
+    try {
+      await cluster.start();
+      await test(`${language}: six busy processes with default options write exactly once`, limit, (t) =>
+        defaultsSurvive(t, cluster, language),
+      );
+    } finally {
+      await cluster.stop();
+    }
   }
 }

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 
 import { fromBase64, toBytes, u8 } from "../src/encoding.js";
-import { RefusedError } from "../src/errors.js";
+import { NoProofError, RefusedError } from "../src/errors.js";
 import { type ApplicationError, type Client, type ClientOptions, type Config } from "../src/index.js";
 import { type UnknownOutcomeError, verifyAnswer } from "../src/index.js";
 import { parseResponse } from "../src/transport.js";
@@ -58,7 +58,7 @@ await test("concurrent writes share a group, and no timer delays them", async (t
   const lone = await client.submit("a");
   const { number } = lone;
   const fields = { client: "shop", number, kind: 1, op: toBytes("a"), result: toBytes("a"), text: "a" };
-  assert.deepEqual(lone, { ...fields, batch: BATCH + 1, epoch: 0, signers: [0, 1], proof: "" });
+  assert.deepEqual(lone, { ...fields, batch: BATCH + 1, epoch: 0, signers: [0, 1] });
   assert.equal((await client.sign("a")).since, BATCH + 1);
 
   const pair = await Promise.all([client.submit("b"), client.submit("c", { idempotencyKey: "k" })]);
@@ -69,20 +69,26 @@ await test("concurrent writes share a group, and no timer delays them", async (t
   assert.deepEqual([fake.seen.map(sizeOf), singles], [[1, 2], []]);
 });
 
-await test("only the option groups writes, and never chosen numbers or stored requests", async (t) => {
+await test("only the options group writes, and never chosen numbers or stored requests", async (t) => {
   const { fake, client } = setUp(t);
   const stored = await client.sign("a");
-  const receipts = [client.send(stored), client.submit("b", { number: stored.number + 1 }), fake.client().submit("c")];
+  const receipts = [
+    client.send(stored),
+    client.submit("b", { number: stored.number + 1 }),
+    fake.client({ service: false }).submit("c"),
+  ];
   assert.ok((await Promise.all(receipts)).every(({ proof }) => proof));
   assert.deepEqual(fake.seen, []);
 });
 
 await test("a write that goes alone has no proof either", async (t) => {
   const { fake, client } = setUp(t, {}, { rulesVersion: 8 });
-  assert.equal((await client.submit("a")).proof, "");
+  const receipt = await client.submit("a");
+  assert.throws(() => receipt.proof, NoProofError);
 
   fake.lie("WRITE", (call) => executed(call, "ERROR no"), ALL);
-  await assert.rejects(client.put("a", "b"), (error: ApplicationError) => error.outcome.proof === "");
+  const error = (await client.put("a", "b").catch((error: unknown) => error)) as ApplicationError;
+  assert.throws(() => error.outcome.proof, NoProofError);
   assert.deepEqual(fake.seen, []);
 });
 

@@ -33,7 +33,7 @@ for (const service of [false, true]) {
 }
 
 await test("renewals have the end of the window and no more", async (t) => {
-  const { fake, client, renewals } = await holding(t, 10, { service: true }, { clientWindow: 64 });
+  const { fake, client, renewals } = await holding(t, 10, {}, { clientWindow: 64 });
   const slow = fake.next.get("shop") ?? 0;
   watch(client.submit("slow"));
   await fake.pass();
@@ -45,7 +45,7 @@ await test("renewals have the end of the window and no more", async (t) => {
 });
 
 await test("a false hint does not use up the numbers of renewals", async (t) => {
-  const { fake, client, renewals } = await holding(t, 1, { service: true }, { clientWindow: 64 });
+  const { fake, client, renewals } = await holding(t, 1, {}, { clientWindow: 64 });
   const slow = fake.next.get("shop") ?? 0;
   watch(client.submit("slow"));
   await fake.pass();
@@ -60,7 +60,7 @@ await test("a false hint does not use up the numbers of renewals", async (t) => 
 });
 
 await test("a renewal does not wait for a move", async (t) => {
-  const { fake, client, renewals } = await holding(t, 1, { service: true });
+  const { fake, client, renewals } = await holding(t, 1, {});
   await fake.pass(RENEWAL_INTERVAL - 1500);
   fake.lie("PROGRESS", () => new Promise(() => undefined), [2, 3]);
   fake.crowded.set("shop", 1);
@@ -70,7 +70,7 @@ await test("a renewal does not wait for a move", async (t) => {
 });
 
 await test("a release follows an earlier write that moves", async (t) => {
-  const { fake, client, lock, operations } = await holding(t, 1, { service: true });
+  const { fake, client, lock, operations } = await holding(t, 1, {});
   fake.crowded.set("shop", 1);
   watch(client.submit("earlier"));
   watch(lock.release());
@@ -79,7 +79,7 @@ await test("a release follows an earlier write that moves", async (t) => {
 });
 
 await test("a release waits for earlier writes only", async (t) => {
-  const { fake, client, lock } = await holding(t, 1, {});
+  const { fake, client, lock } = await holding(t, 1, { service: false });
   const earlier = new AbortController();
   watch(client.submit("slow", { signal: earlier.signal }));
   const release = watch(lock.release());

@@ -9,7 +9,7 @@ import { concat, toBytes, u8 } from "../src/encoding.js";
 import { type ApplicationError, RefusedError, type UnknownOutcomeError } from "../src/errors.js";
 import { isRefused } from "../src/refusal.js";
 import type { Receipt } from "../src/results.js";
-import { ALL, answering, BATCH, executed, FakeCluster, NEXT } from "./support/fakes.js";
+import { ALL, answering, BATCH, executed, FakeCluster, groupExecuted, groupIn, NEXT } from "./support/fakes.js";
 
 const LONG = " and so on".repeat(4);
 
@@ -17,6 +17,7 @@ function giving(t: TestContext, result: string): FakeCluster {
   const fake = new FakeCluster(t);
   fake.stamina = Infinity;
   fake.lie("WRITE", (call) => executed(call, result), ALL);
+  fake.lie("GROUP", (call) => groupExecuted(groupIn(call), { fixed: result }), ALL);
   fake.lie("READ", answering(toBytes(result)), ALL);
   return fake;
 }
@@ -28,7 +29,8 @@ function repeatLate(t: TestContext, op: string, result: string): Promise<Receipt
   const kept = [u8(2 * result.length + 1), new Uint8Array(32), toBytes(result.slice(0, 40))];
   fake.lie("KEY", answering(concat([...head, ...kept])), ALL);
   fake.lie("OUTCOME", answering(u8(0)), ALL);
-  for (const subject of ["WRITE", "RECEIPT"]) fake.lie(subject, () => new RefusedError("OUT_OF_RANGE", "no"), ALL);
+  for (const subject of ["GROUP", "WRITE", "RECEIPT"])
+    fake.lie(subject, () => new RefusedError("OUT_OF_RANGE", "no"), ALL);
   return fake.client().submit(op, { idempotencyKey: "key" });
 }
 

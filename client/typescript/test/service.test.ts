@@ -16,10 +16,11 @@ const never = () => new Promise<object>(() => undefined);
 
 function setUp(t: TestContext, options: Partial<ClientOptions> = {}) {
   const fake = new Ledger(t);
-  const client = fake.client({ service: true, ...options });
+  const client = fake.client(options);
 
   /** Makes a write that loses one number under the client's own id, and returns the id that has executed it. */
   const collide = async (op = "a") => {
+    if (fake.sent.length === 0) await client.submit("first");
     fake.crowded.set(client.clientId, 1);
     const write = watch(client.submit(op));
     await fake.finish();
@@ -36,8 +37,26 @@ await test("a process on its own stays under its name", async (t) => {
   assert.deepEqual([fake.asked("PROGRESS"), fake.asked("GROUP")], [[0], [0, 0]]);
 });
 
+await test("service is on unless the caller has chosen otherwise", async (t) => {
+  const cases: [Partial<ClientOptions>, grouped: boolean, moved: boolean][] = [
+    [{}, true, true],
+    [{ service: undefined, groupWrites: undefined }, true, true],
+    [{ service: false }, false, false],
+    [{ groupWrites: true }, true, false],
+    [{ groupWrites: false }, false, false],
+    [{ clientId: "shop/web" }, false, false],
+    [{ clientId: "shop/web", service: true }, true, true],
+  ];
+  for (const [options, grouped, moved] of cases) {
+    const { fake, client, collide } = setUp(t, options);
+    const id = await collide();
+    assert.deepEqual([options, fake.asked("GROUP").length > 0, id !== client.clientId], [options, grouped, moved]);
+    t.mock.reset();
+  }
+});
+
 await test("groups alone begin with a full one", async (t) => {
-  const { fake, client } = setUp(t, { service: false, groupWrites: true });
+  const { fake, client } = setUp(t, { groupWrites: true });
   await Promise.all(range(200).map(() => client.submit("a")));
   assert.deepEqual(fake.asked("GROUP"), [0]);
 });
@@ -65,7 +84,7 @@ await test("writes that lose their numbers move together to an idle id", async (
 });
 
 await test("groups alone never move", async (t) => {
-  assert.equal(await setUp(t, { service: false, groupWrites: true }).collide(), "shop");
+  assert.equal(await setUp(t, { groupWrites: true }).collide(), "shop");
 });
 
 await test("a refused write does not move", async (t) => {
@@ -91,13 +110,13 @@ await test("a number alone finds its own write", async (t) => {
   const { number } = await client.submit("b");
   fake.entries("shop").set(START + 1, OTHER);
 
-  const [found, missed] = [client, fake.client()].map((asker) => watch(asker.receipt(number)));
+  const [found, missed] = [client, fake.client({ service: false })].map((asker) => watch(asker.receipt(number)));
   await fake.finish();
   assert.deepEqual([found?.value && toText(found.value.op), missed?.error?.name], ["b", "RefusedError"]);
 });
 
 await test("a process with an id below the name keeps off the name", async (t) => {
-  const { fake, collide } = setUp(t, { clientId: "shop/web" });
+  const { fake, collide } = setUp(t, { clientId: "shop/web", service: true });
   fake.advise({ idle: [0, 3] });
   assert.equal(await collide(), "shop/~3");
 });
@@ -125,6 +144,24 @@ await test("a read creates an id before any write", async (t) => {
   fake.advise({ creatable: 4 });
   assert.equal(await collide(), "shop/~4");
   assert.deepEqual(fake.sent.slice(-2), ["read by shop/~4", "write by shop/~4"]);
+});
+
+await test("a script with one write creates no id", async (t) => {
+  const { fake, client } = setUp(t);
+  fake.advise({ creatable: 4 });
+  fake.crowded.set("shop", 1);
+  const write = watch(client.submit("a"));
+  await fake.finish();
+  assert.equal(write.value?.client, "shop");
+});
+
+await test("a burst of first writes creates an id", async (t) => {
+  const { fake, client } = setUp(t);
+  fake.advise({ creatable: 4 });
+  fake.crowded.set("shop", 1);
+  range(2).forEach(() => watch(client.submit("a")));
+  await fake.finish();
+  assert.deepEqual(fake.executions("a"), ["shop/~4", "shop/~4"]);
 });
 
 await test("no write is signed for an id whose creation is refused", async (t) => {

@@ -42,7 +42,7 @@ await test("a page and an atomic operation give such values only as bytes", asyn
 
 await test("such a result has no text, even if it is a refusal or was saved", async (t) => {
   const fake = new FakeCluster(t);
-  const client = fake.client();
+  const client = fake.client({}, { rulesVersion: 8 }); // These rules have no groups.
   fake.lie("READ", answering(LATIN1), ALL);
   const answer = await client.read("get k");
   for (const found of [answer, await verifyAnswer(client.config, answer.proof)]) {

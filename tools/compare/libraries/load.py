@@ -32,8 +32,9 @@ class Store(Protocol):
 
 
 class Replicas:
-    def __init__(self, client_id: str, service: bool) -> None:
-        self._client = Client("pbft.yaml", client_id.partition("/")[0] + ".pem", client_id=client_id, service=service)
+    def __init__(self, client_id: str, ungrouped: bool) -> None:
+        key = client_id.partition("/")[0] + ".pem"
+        self._client = Client("pbft.yaml", key, client_id=client_id, service=False if ungrouped else None)
 
     def get(self, key: str) -> bytes | None:
         return self._client.get(key)
@@ -73,17 +74,17 @@ class Etcd:
 
 
 @functools.cache
-def connect(url: str, certificate: str, client_id: str, service: bool) -> Store:
+def connect(url: str, certificate: str, client_id: str, ungrouped: bool) -> Store:
     if url:
         return Etcd(url, certificate)
-    return Replicas(client_id, service)
+    return Replicas(client_id, ungrouped)
 
 
 class Callers:
     """The threads of one load. They share a client, and each keeps one call in flight."""
 
     def __init__(self, order: Fields) -> None:
-        self._store = connect(order["URL"], order["Certificate"], order["ClientID"], order["Service"])
+        self._store = connect(order["URL"], order["Certificate"], order["ClientID"], order["Ungrouped"])
         self._keys: int = order["Keys"]
         self._kind: str = order["Call"]
         self._count: int = order["Count"]

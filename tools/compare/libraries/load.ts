@@ -13,7 +13,7 @@ interface Order {
   URL: string;
   Certificate: string;
   ClientID: string;
-  Service: boolean;
+  Ungrouped: boolean;
   Call: "put" | "get" | "lock";
   Keys: number;
   Count: number;
@@ -34,7 +34,8 @@ const ERROR_PAUSE_MS = 10;
 
 async function replicas(order: Order): Promise<Store> {
   const key = order.ClientID.replace(/\/.*/, "") + ".pem";
-  const client = await connect({ config: "pbft.yaml", key, clientId: order.ClientID, service: order.Service });
+  const service = order.Ungrouped ? false : undefined;
+  const client = await connect({ config: "pbft.yaml", key, clientId: order.ClientID, service });
 
   return {
     get: (key) => client.get(key),
@@ -71,7 +72,7 @@ function etcd(order: Order): Store {
 const stores = new Map<string, Store>();
 
 async function storeFor(order: Order): Promise<Store> {
-  const name = JSON.stringify([order.URL, order.ClientID, order.Service]);
+  const name = JSON.stringify([order.URL, order.ClientID, order.Ungrouped]);
   const store = stores.get(name) ?? (order.URL ? etcd(order) : await replicas(order));
   stores.set(name, store);
   return store;

@@ -67,11 +67,11 @@ class _Base:
         client_id: str | None = None,
         urls: Sequence[str] = (),
         timeout: float = _DEFAULT_TIMEOUT,
-        service: bool = False,
-        group_writes: bool = False,
+        service: bool | None = None,
+        group_writes: bool | None = None,
     ) -> None:
         for name, value in ("service", service), ("group_writes", group_writes):
-            if not isinstance(value, bool):
+            if not isinstance(value, bool | None):
                 raise ConfigError(f"{name} must be True or False, got {printable(repr(value))}")
         config = as_config(config)
         key = key if key is None or isinstance(key, Key) else Key.load(key)
@@ -84,8 +84,8 @@ class _Base:
         self._key = key
         self._relays = parse_relays(urls)
         self._timeout = timeout
-        self._service = service
-        self._group_writes = group_writes
+        self._service = (group_writes is None and "/" not in self.client_id) if service is None else service
+        self._group_writes = bool(group_writes)
         self._by_process: dict[Runtime, Calls] = {}
         self._start(Members.of(config), closed=False)
         weakref.finalize(self, _close, self._by_process).atexit = False
@@ -148,10 +148,10 @@ class Client(_Base):
         urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas. A user and a password in
             a URL are sent with HTTP's basic authentication.
         timeout: How long a call may take, in seconds. Each call can override it.
-        service: Set this in a service, however many processes it has. Concurrent writes then share their signatures,
-            which is several times as fast, and processes that get in each other's way move to other ids of their name.
-            A write's result is verified all the same, and its `client` is the id that was used. Its `proof` is empty,
-            but `receipt` can fetch one later. `sign`, `send` and writes with a chosen number are not affected.
+        service: Whether concurrent writes share their signatures, which is several times as fast, and processes that
+            get in each other's way move to other ids of their name. It is on unless you set `group_writes`, or a
+            `client_id` with a suffix. A write's result is verified all the same, but has no `proof` until you fetch
+            one with `receipt`. `sign`, `send` and writes with a chosen number are not affected.
         group_writes: Like `service`, but every write stays under `client_id`.
     """
 

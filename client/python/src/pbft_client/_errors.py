@@ -77,6 +77,10 @@ class ConditionError(ApplicationError):
         self.key = key
 
 
+class NoProofError(PbftError):
+    """The `proof` of a write was read, but the write could share its signatures. It has been executed."""
+
+
 class LockedError(PbftError):
     """Somebody else holds a lock."""
 

@@ -3,12 +3,12 @@
 import time
 from collections.abc import Awaitable, Collection
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple, NoReturn
 
 from ._cluster import FINAL, Cluster
 from ._crypto import raw_key, tagged
 from ._encoding import sized
-from ._errors import RefusedError, UnavailableError
+from ._errors import NoProofError, RefusedError, UnavailableError
 from ._gatherer import Gatherer, Limits, Trip
 from ._group_answer import Group
 from ._key import OPERATION, Key, sign_bytes
@@ -43,6 +43,26 @@ class Write:
     @property
     def operation(self) -> Operation:
         return operation_of(self.number, OPERATION, self.op, self.idempotency_key, self.since)
+
+
+def _refuse_proof(receipt: Receipt) -> NoReturn:
+    raise NoProofError(
+        "the write was executed, so do not repeat it, but its result has no proof, because writes share their "
+        f"signatures: the client's receipt({receipt.number}, client_id={receipt.client!r}) returns it with one; to get "
+        "a proof with every write, create the client with service=False and without group_writes"
+    )
+
+
+@dataclass(frozen=True)
+class GroupedReceipt(Receipt):
+    """The receipt of a write that could share a group, whichever way it has gone."""
+
+    # A class variable is not a field, so nothing that prints, compares or copies a dataclass reads it.
+    proof: ClassVar[property] = property(_refuse_proof)  # type: ignore[assignment, misc]
+
+    @classmethod
+    def of(cls, receipt: Receipt) -> "GroupedReceipt":
+        return cls(**{name: value for name, value in vars(receipt).items() if name != "proof"})
 
 
 class Proved(NamedTuple):
@@ -156,9 +176,8 @@ class Groups:
 
         def receipt(write: Write) -> Receipt:
             result = results[write.number]
-            return Receipt(
-                self._client, write.number, OPERATION, write.op, result, batch, answer.epoch, answer.signers, ""
-            )
+            fields = self._client, write.number, OPERATION, write.op, result, batch, answer.epoch, answer.signers
+            return GroupedReceipt(*fields)  # type: ignore[call-arg]  # mypy still takes proof for a field.
 
         hint = response.uint("next")
         return {write.number: Proved(receipt(write), hint) for write in writes if write.number in results}

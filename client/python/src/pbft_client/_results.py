@@ -43,7 +43,10 @@ class Receipt:
     epoch: int
     signers: tuple[int, ...]
     proof: str = field(repr=False)
-    """The receipt as JSON, for `verify_receipt` and `pbft verify`. A write that could share a group has none."""
+    """The receipt as JSON, for `verify_receipt` and `pbft verify`.
+
+    Reading it raises a NoProofError if the write could share its signatures with others. See the option `service`.
+    """
     repeated: bool = False
     """Whether an earlier call with the same idempotency key has executed the operation. The receipt is that call's.
 

@@ -71,6 +71,7 @@ class Service(Generic[W]):
 
     def __init__(self, cluster: Cluster, home: W, writer: Callable[[str], W]) -> None:
         self.current = home
+        self.writes = 0  # How many the process has begun.
         self._cluster = cluster
         self._home = home
         self._writer = writer
@@ -117,7 +118,8 @@ class Service(Generic[W]):
 
         advice = await self._agreed_advice(deadline)
         idle = others(advice.idle)
-        new = others(advice.creatable) if self._cluster.direct else []
+        # An id is permanent, so a script that makes a single write must not leave one behind.
+        new = others(advice.creatable) if self._cluster.direct and self.writes > 1 else []
         preferred = (idle or new) if self._searches < _SEARCHES_AMONG_IDLE else (new or idle)
         if choices := preferred or others(advice.existing):
             writer = self._writer(secrets.choice(choices))

@@ -12,7 +12,7 @@ from ._cluster import Cluster
 from ._encoding import Reader, from_base64, printable, to_base64
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
 from ._gate import MAX_IN_FLIGHT, Chore, Gate, Waves
-from ._groups import Groups, Write
+from ._groups import GroupedReceipt, Groups, Write
 from ._key import OPERATION, READ, Key
 from ._kv import check_operation, check_result
 from ._numbers import Numbers
@@ -126,6 +126,8 @@ class Writer:
                 return await self.send(request, check, deadline)
 
         self._grouping |= grouped
+        if self.service:
+            self.service.writes += 1
         job = _Job(op, check, kind, idempotency_key, grouped, renewal, alone=renewal or not grouped)
         while True:
             async with self._queues_for(renewal).numbering.enter(deadline):  # Each loss may leave less room.
@@ -322,7 +324,7 @@ class Writer:
     def _checked(self, request: SignedRequest, receipt: Receipt, check: bool, job: _Job | None) -> Receipt:
         """Return a receipt, unless the caller could mistake it for that of a success."""
         if job and job.grouped:  # A program must not come to rely on the proof of a write that happened to go alone.
-            receipt = replace(receipt, proof="")
+            receipt = GroupedReceipt.of(receipt)
         is_blank = receipt.result is None and receipt.beginning is None
         if is_blank and (check or request.get("idempotency_key")):
             cause = RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it")

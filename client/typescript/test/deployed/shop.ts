@@ -31,6 +31,7 @@ if (cluster.isPrimary) {
   createServer((request, response) => {
     text(request)
       .then(submit)
+      .then((done) => client.receipt(done.number, { clientId: done.client }))
       .then(({ proof }) => response.setHeader("Worker", process.pid).end(proof))
       .catch((error: unknown) => response.writeHead(500).end(String(error)));
   }).listen(Number(process.argv[2]), "127.0.0.1");

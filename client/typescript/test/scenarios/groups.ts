@@ -86,7 +86,8 @@ export const groups: Scenarios = {
     ]);
     assert.deepEqual([second.number, second.text, !second.repeated], [first.number, first.text, !!first.repeated]);
     assert.match(denied.text ?? "", /permission denied/);
-    assert.deepEqual([first.proof, second.proof, denied.proof, await program.get(key)], ["", "", "", "9"]);
+    assert.ok([first, second, denied].every((receipt) => !Object.keys(receipt).includes("proof")));
+    assert.equal(await program.get(key), "9");
 
     const { proof } = await program.receipt(first.number);
     const { text, batch } = await program.verify(proof, { config: cluster.path("founding.yaml") });

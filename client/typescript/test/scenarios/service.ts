@@ -4,21 +4,21 @@ import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { eventually, PROXY, type TestCluster } from "../support/cluster.js";
-import { LANGUAGES, opener, type Program, unique } from "../support/programs.js";
+import { eventually, PATIENCE, PROXY, type TestCluster } from "../support/cluster.js";
+import { LANGUAGES, opener, type Program, spawnProgram, unique } from "../support/programs.js";
 import type { Scenarios } from "../support/scenario.js";
 import { range } from "../support/steps.js";
 import { addAtOnce, ascending, counted } from "./groups.js";
 
 /** Grants a new name, and returns the options of its processes and a function that lists its ids. */
-async function grantService(cluster: TestCluster, ids: number) {
+async function grantService(cluster: TestCluster, ids?: number) {
   const name = unique().replace("north/", "shop-");
   const key = cluster.path(`${name}.pem`);
-  await cluster.pbft("grant", name, await cluster.pbft("key", key), "--ids", `${ids}`);
+  await cluster.pbft("grant", name, await cluster.pbft("key", key), ...(ids ? ["--ids", `${ids}`] : []));
   await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "1MiB");
 
   const listIds = async () => (await cluster.pbft("--key", key, "ids")).split("\n");
-  return { name, options: { key, clientId: name, service: true }, listIds };
+  return { name, options: { key, clientId: name, service: undefined }, listIds };
 }
 
 /** Has all programs write at once, until each has an id to itself. Returns the last receipt of each. */
@@ -54,9 +54,57 @@ export const services: Scenarios = {
     assert.deepEqual(ascending(sums.flat()), counted(60));
 
     const stray = await open({ ...options, clientId: `${name}/pod-16` });
-    await assert.rejects(stray.put([`${name}/a`, "x"]), { message: /one too many.*set the option service/ });
+    await assert.rejects(stray.put([`${name}/a`, "x"]), { message: /one too many.*use an id that exists/ });
   },
 };
+
+/**
+ * Keeps some programs adding to a counter from before a disturbance until after it. The sums, together with the earlier
+ * ones, must then show that each addition was executed exactly once.
+ */
+async function addDuring(
+  programs: Program[],
+  key: string,
+  sums: string[],
+  pause: number,
+  disturbance: () => Promise<unknown>,
+) {
+  let over = false;
+  const work = async (program: Program) => {
+    for (let rounds = 0; !over || rounds++ < 1; await setTimeout(pause)) {
+      sums.push(...(await addAtOnce(program, key, 4)));
+    }
+  };
+  const disturbed = setTimeout(200).then(disturbance);
+  await Promise.all([...programs.map(work), disturbed.finally(() => (over = true))]);
+  assert.deepEqual(ascending(sums), counted(sums.length));
+  assert.equal(await programs[0]?.get(key), `${sums.length}`);
+}
+
+async function killPrimary(cluster: TestCluster, during: (kill: () => Promise<void>) => Promise<void>): Promise<void> {
+  const primary = await cluster.primary();
+  await during(() => cluster.killReplica(primary));
+  cluster.startReplica(primary);
+  await cluster.healthy();
+}
+
+/** Six processes share a key with the default grant. They set no option but a timeout that suits a slow machine. */
+export async function defaultsSurvive(t: TestContext, cluster: TestCluster, language: string): Promise<void> {
+  const { name, options, listIds } = await grantService(cluster);
+  const files = { config: cluster.path("founding.yaml"), key: options.key };
+  const programs = range(6).map(() => spawnProgram(language, { ...files, timeout: PATIENCE }));
+  t.after(() => Promise.all(programs.map((program) => program.close())));
+  await spreadOut(programs, `${name}/a`);
+
+  const sums: string[] = [];
+  const during = (disturbance: () => Promise<unknown>) => addDuring(programs, `${name}/sum`, sums, 0, disturbance);
+  await t.test("a killed primary", () => killPrimary(cluster, during));
+  await t.test("its killed successor", () => killPrimary(cluster, during));
+  await t.test("a seal", () => during(() => cluster.seal()));
+
+  const ids = await listIds();
+  assert.ok(ids.filter((id) => !id.endsWith("/~reads")).length <= 8, ids.join());
+}
 
 /**
  * Keeps more processes adding to one counter than their name has ids for, while others crash and the cluster is
@@ -86,26 +134,9 @@ export async function servicesSurvive(t: TestContext, cluster: TestCluster): Pro
     sums.push(...(await Promise.all(jobs.map((job) => heir.add([key, 1], job)))));
   };
 
-  const during = async (disturbance: () => Promise<unknown>) => {
-    let over = false;
-    const work = async (program: Program) => {
-      for (let rounds = 0; !over || rounds++ < 1; await setTimeout(20)) {
-        sums.push(...(await addAtOnce(program, key, 4)));
-      }
-    };
-    const disturbed = setTimeout(200).then(disturbance);
-    await Promise.all([...programs.map(work), disturbed.finally(() => (over = true))]);
-    assert.deepEqual(ascending(sums), counted(sums.length));
-    assert.equal(await programs[0]?.get(key), `${sums.length}`);
-  };
-
+  const during = (disturbance: () => Promise<unknown>) => addDuring(programs, key, sums, 20, disturbance);
   await t.test("killed processes", () => during(() => Promise.all(LANGUAGES.map(crash))));
-  await t.test("a killed primary", async () => {
-    const primary = await cluster.primary();
-    await during(() => cluster.killReplica(primary));
-    cluster.startReplica(primary);
-    await cluster.healthy();
-  });
+  await t.test("a killed primary", () => killPrimary(cluster, during));
   await t.test("a seal", () => during(() => cluster.seal()));
 
   const ids = await listIds();

@@ -36,7 +36,7 @@ export function opener(t: TestContext, cluster: TestCluster, language: string, r
     const program =
       language === "node"
         ? await nodeProgram(options, release ? await releasedConnect(cluster, release) : connect)
-        : pythonProgram(options, release);
+        : spawnProgram(language, options, release);
     t.after(() => program.close());
     return program;
   };
@@ -71,7 +71,7 @@ async function untilSynced(batch: number, mirror: AsyncIterable<MirrorItem>): Pr
   return items;
 }
 
-async function nodeProgram(options: ConnectOptions, connectWith: typeof connect) {
+export async function nodeProgram(options: ConnectOptions, connectWith: typeof connect) {
   const client = await connectWith(options);
   const locks = new Map<string, Lock>();
   return {
@@ -127,13 +127,18 @@ async function nodeProgram(options: ConnectOptions, connectWith: typeof connect)
   };
 }
 
-function pythonProgram(options: ConnectOptions, release?: string): Program {
-  const child = spawn(PYTHON, ["../python/tests/driver.py", JSON.stringify(options)], {
+/** Starts a program in a process of its own. Results reach the test as JSON, so they have no bytes. */
+export function spawnProgram(language: string, options: ConnectOptions, release?: string): Program {
+  const [interpreter, driver] =
+    language === "node" ? [process.execPath, "build/test/support/driver.js"] : [PYTHON, "../python/tests/driver.py"];
+  const child = spawn(interpreter, [driver, JSON.stringify(options)], {
     stdio: ["pipe", "pipe", "inherit"],
     env: { ...process.env, ...(release && { PYTHONPATH: join(release, "client/python/src") }) },
   });
   const calls: { resolve(result: never): void; reject(error: Error): void }[] = [];
-  const exited = once(child, "close").then(() => calls.forEach((call) => call.reject(new Error("Python has exited"))));
+  const exited = once(child, "close").then(() =>
+    calls.forEach((call) => call.reject(new Error("the program has ended"))),
+  );
   createInterface(child.stdout).on("line", (line) => {
     const [index, error, result] = JSON.parse(line) as [number, Error | null, never];
     if (error) calls[index]?.reject(Object.assign(new Error(error.message), error));
