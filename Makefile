@@ -35,10 +35,10 @@ race: ## run the quick tests of concurrent code under the race detector
 lint: ## run gofmt, buf lint and golangci-lint, which includes go vet
 	bash .ci/run format proto lint
 
-generate: ## regenerate gen, docs/api and server/internal/descriptor from proto
+generate: ## regenerate gen, docs/api and internal/api from proto
 	rm -f gen/pbft/v1/*.pb.go gen/pbft/v1/*.pb.gw.go
 	$(BUF) generate
-	$(BUF) build --as-file-descriptor-set --exclude-imports -o server/internal/descriptor/pbft.binpb
+	$(BUF) build --as-file-descriptor-set --exclude-imports -o internal/api/pbft.binpb
 
 breaking: ## check that the changelog lists every break of the latest release's API, in protobuf, Go and the libraries
 	bash .ci/run breaking

@@ -91,15 +91,6 @@ func (c ClusterID) Hash(tag Tag, parts ...[]byte) Digest {
 	return d
 }
 
-// HashPair returns SHA-256(tag || c || x) and SHA-256(tag || c || y). With hardware support, it takes little
-// longer than computing one of them.
-func (c ClusterID) HashPair(tag Tag, x, y []byte) (Digest, Digest) {
-	var buf [64]byte
-	prefix := c.AppendPrefix(buf[:0], tag)
-	a, b := sha256pair.Sum(prefix, x, prefix, y)
-	return a, b
-}
-
 // HashAll sets each sums[i] to SHA-256(tag || c || heads[i] || bodies[i]). heads may be nil. The tag and any
 // one head must not exceed 32 bytes in total. With hardware support, HashAll is several times as fast as
 // calling Hash for each message.

@@ -38,17 +38,6 @@ func TestShortInputsAreHashedWithoutAllocating(t *testing.T) {
 	}
 }
 
-func TestTwoAtOnceHashAsEachAlone(t *testing.T) {
-	x, y := make([]byte, 700), []byte("y")
-	hash := testCluster.Hash
-	if a, b := testCluster.HashPair(TagValue, x, y); a != hash(TagValue, x) || b != hash(TagValue, y) {
-		t.Errorf("HashPair = %s, %s; want the same digests as from Hash", a, b)
-	}
-	if n := testing.AllocsPerRun(10, func() { testCluster.HashPair(TagValue, x, y) }); n > 0 {
-		t.Errorf("got %v allocations, want none", n)
-	}
-}
-
 func TestManyAtOnceHashAsEachAlone(t *testing.T) {
 	heads, bodies := [][]byte{{1, 2}, nil, {3}}, [][]byte{make([]byte, 700), []byte("y"), nil}
 	var sums [3]Digest

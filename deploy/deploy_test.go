@@ -168,7 +168,7 @@ func (s series) has(metric, label, value string) bool {
 func startProxy(t *testing.T) string {
 	c, probes, ended := replicatest.Start(t, 1, "state_machine: etcd"), testport.Listen(t), make(chan error)
 	options := pbftclient.FromConfig(c.Config)
-	options.Streams = pbftclient.AllStreams
+	etcdproxy.Configure(&options)
 	client, err := pbftclient.New(options)
 	if err != nil {
 		t.Fatal(err)

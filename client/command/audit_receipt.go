@@ -74,11 +74,6 @@ func (c *cluster) requestID(args []string) (client string, number uint64, err er
 		return "", 0, err
 	}
 
-	// A lone address may be the proxy's own, where its id needs no translation.
-	if c.cfg == nil && c.n() == 1 {
-		return client, number, nil
-	}
-
 	if request.IsChosenBy(c.name, client) {
 		client = request.InCluster(c.name, client)
 	}

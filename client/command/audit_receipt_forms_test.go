@@ -40,7 +40,7 @@ func TestTheWrongFormOfAnIDIsRefusedWithTheRightOne(t *testing.T) {
 				w.wants(t, exitOK, "OK", "--key", w.key, "submit", "--client", "web", "--number", "5", "put z 1")
 				wantAll(t, w.outcomeAtProxy("web"), fmt.Sprintf(`use \"%s\"`, request.ProxyStem("web")))
 
-				wantAll(t, w.get("/v1/clients/77/receipts/5"), "/v1/prove")
+				wantAll(t, w.get("/v1/clients/77/receipts/5"), `"client":"web/77"`)
 
 				// A request that exists under neither form has really not been executed.
 				w.number = 6

@@ -126,9 +126,6 @@ func (w proxiedWrite) askTheProxy(t *testing.T) {
 		op := url.QueryEscape(base64.StdEncoding.EncodeToString([]byte("put bid 5")))
 		wantAll(t, w.get(fmt.Sprint("/v1/clients/", url.PathEscape(id), "/outcomes/", w.number, "?op=", op)),
 			"REPLY_STATUS_OK")
-
-		address := strings.TrimPrefix(w.proxy, "http://")
-		newTestbed("").want(t, exitOK, "--replicas", address, "outcome", id, fmt.Sprint(w.number))
 	}
 
 	for _, id := range []string{w.given, w.inCluster} {

@@ -54,7 +54,6 @@ func TestAProxyWhoseKeyMayNotWriteStillReads(t *testing.T) {
 		url, c := "http://"+r.serveProxy(t, strings.TrimPrefix(key, "--key=")), &http.Client{Transport: testport.Transport()}
 		const get, put = `"op":"Z2V0IGE="}`, `"op":"cHV0IGEgYw=="}`
 		wantAll(t, post(t, c, url+"/v1/read", "{"+get), "Yg==")
-		wantAll(t, post(t, c, url+"/v1/submit", `{"client":"7","number":1,`+get), "Yg==")
 		wantAll(t, post(t, c, url+"/v1/read", "{"+put), "is not a read")
 		wantAll(t, post(t, c, url+"/v1/submit", `{"client":"7","number":2,`+put), "the submit right is missing")
 	})

@@ -78,6 +78,7 @@ func (p *program) serveEtcd(
 		return err
 	}
 	options := p.proxyOptions(c, name)
+	etcdproxy.Configure(&options)
 	client, err := c.client(options)
 	if err != nil {
 		return err

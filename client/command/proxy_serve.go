@@ -148,6 +148,7 @@ func (p *program) serve(
 		return err
 	}
 	o := p.proxyOptions(c, name)
+	proxy.Configure(&o)
 	client, err := c.client(o)
 	if err != nil {
 		return err
@@ -175,8 +176,7 @@ func (p *program) proxyOptions(c *cluster, name string) pbftclient.Options {
 	o := c.clientOptions()
 	o.Logger = p.log
 	o.ClientID = name
-	o.Streams = pbftclient.AllStreams
-	o.Unchecked = true
+
 	if c.file == nil {
 		return o
 	}

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -73,8 +72,7 @@ func TestTheProxyReportsTheRealCause(t *testing.T) {
 		want("/v1/log", "", "403", "this needs read")
 		want("/v1/follow/events", "", "403", "this needs read")
 		want("/v1/follow/log?from=x", "", "400", "such as 12.3")
-		for _, path := range []string{"/v1/grants", "/v1/status", "/v1/dump", "/v1/configuration",
-			"/v1/clients/1/receipts/0"} {
+		for _, path := range []string{"/v1/grants", "/v1/status", "/v1/dump", "/v1/configuration"} {
 			want(path, "", "501", "this is a proxy")
 		}
 		r.want(t, exitOK, "revoke", "web")
@@ -136,14 +134,24 @@ func TestTheProxyAcceptsTheNameThatItAnnounces(t *testing.T) {
 				t.Errorf("%s: got %s, want %s", body, got, want)
 			}
 		}
-		client, err := pbftclient.New(pbftclient.Options{Replicas: []string{addr}, ClientID: "admin"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
-		if _, err := client.Submit(t.Context(), []byte("a")); err != nil {
-			t.Errorf("on a stream: %v", err)
-		}
 		r.wants(t, exitOK, "admin/admin", "ids", "admin")
+	})
+}
+
+func TestACommandThatIsPointedAtAProxySaysSoAtOnce(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv")
+		addr := r.serveProxy(t, r.grantKey(t, "web"))
+		for _, args := range [][]string{
+			{"submit", "a"}, {"submit", "--read", "get a"}, {"submit", "--idempotency-key=k", "a"}, {"put", "a", "b"},
+			{"get", "a"}, {"outcome", "7", "1"},
+		} {
+			b, began := newTestbed(""), time.Now()
+			code := b.main(append([]string{"--replicas", addr}, args...))
+			said := b.stderr.String()
+			if code == exitOK || !strings.Contains(said, "this is a proxy") || time.Since(began) > time.Second {
+				t.Errorf("%v ended after %v with the code %d: %s", args, time.Since(began), code, said)
+			}
+		}
 	})
 }

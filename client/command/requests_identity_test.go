@@ -149,9 +149,6 @@ func TestAGoProgramDoesNotTakeAnothersWriteForItsAbandonedOne(t *testing.T) {
 		}
 		wantAll(t, err.Error(), "4 of 4 replicas connected, but too few have answered")
 
-		if _, err := session.SubmitNumber(t.Context(), next, []byte("deposit")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Errorf("SubmitNumber: got %v, want ErrNumberReused", err)
-		}
 		restarted := sure(s.program().Session("alice"))
 		if _, err := restarted.Send(ctx, unknown.ID(), []byte("deposit")); !errors.Is(err, pbftclient.ErrOutcomeUnknown) {
 			t.Errorf("a retry that is not sent: got %v, want an unknown outcome", err)

@@ -241,5 +241,6 @@ func (c *cluster) lockClient(id string, warn func(text string)) (_ lockClient, e
 		return lockClient{Client: client, submit: client.SubmitAsAdmin}, nil
 	}
 	session, err := client.Session(client.ID())
-	return lockClient{Client: client, submit: session.SubmitShared}, err
+	submit := func(ctx context.Context, op []byte) (pbftclient.Result, error) { return submitShared(ctx, session, op) }
+	return lockClient{Client: client, submit: submit}, err
 }

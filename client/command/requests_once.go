@@ -60,7 +60,7 @@ func (o *submitOptions) orderOnce(
 	}
 
 	o.repeated = r.Repeated
-	return cmp.Or(r.FirstClient, s.ID()), r, err
+	return cmp.Or(r.Client, s.ID()), r, err
 }
 
 // explainRepeat extends the application's error if an earlier command has caused it. The user may have removed the

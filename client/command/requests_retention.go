@@ -191,7 +191,7 @@ func (c *cluster) signRetention(ctx context.Context, op idempotency.RetentionOp)
 func orderRetention(
 	ctx context.Context, s *pbftclient.Session, op idempotency.RetentionOp,
 ) (idempotency.Retention, nameJSON, error) {
-	r, err := s.SubmitShared(ctx, op.Bytes())
+	r, err := submitShared(ctx, s, op.Bytes())
 	retention, err := retentionIn(op, &r, err)
 	return retention, nameJSON{Client: s.ID(), Number: &r.Number}, err
 }

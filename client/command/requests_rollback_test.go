@@ -310,14 +310,15 @@ func TestAFollowerCannotSkipTheEntriesAfterARollback(t *testing.T) {
 				entrances, proxy := p.entrances(t)
 				wantFirst(t, entrances, firsts)
 
-				// The streams of clients begin at plain positions.
+				// The streams of clients begin at plain positions. No client follows a proxy, which therefore checks them.
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				in := wire.FollowRequest(feed.Log, sure(feed.ParsePosition(current.Position)), wire.StreamBytes)
-				for _, conn := range []*grpc.ClientConn{p.connAs(t, 1, p.Admin), proxy} {
-					if got := firstOverGRPC(ctx, conn, in); got != "put new 15" {
-						t.Errorf("a client's stream at %s begins with %q", conn.Target(), got)
-					}
+				if got := firstOverGRPC(ctx, p.connAs(t, 1, p.Admin), in); got != "put new 15" {
+					t.Errorf("a client's stream at a replica begins with %q", got)
+				}
+				if got := firstOverGRPC(ctx, proxy, in); got != refused {
+					t.Errorf("a stream at a proxy begins with %q", got)
 				}
 			})
 		})

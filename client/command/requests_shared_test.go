@@ -154,7 +154,7 @@ func TestGoProgramsAndCommandsShareAnID(t *testing.T) {
 			c := s.program()
 			go func() {
 				for i := range rounds {
-					c.Go(t.Context(), fmt.Appendf(nil, "<go %d>", p*rounds+i), done)
+					go func() { done(c.Submit(t.Context(), fmt.Appendf(nil, "<go %d>", p*rounds+i))) }()
 					done(c.Submit(t.Context(), []byte("<the same>")))
 				}
 			}()
@@ -223,7 +223,7 @@ func TestADistantProgramCatchesUpWithABusyOne(t *testing.T) {
 		if _, err := c.Submit(ctx, []byte("second")); err != nil {
 			t.Error(err)
 		}
-		if _, err := sure(c.Session("alice")).SubmitShared(ctx, []byte("third")); err != nil {
+		if _, err := submitShared(ctx, sure(c.Session("alice")), []byte("third")); err != nil {
 			t.Error(err)
 		}
 	})

@@ -164,9 +164,8 @@ func (r *running) entrances(t *testing.T, name, rights string) (keyFile string, 
 	replica := pbftv1.NewClusterServiceClient(r.connAs(t, 1, sure(keys.ReadKey(keyFile))))
 
 	return keyFile, map[string]entrance{
-		"Go":             storeEntrance(t, r.storeAs(t, name, keyFile)),
-		"Go via a proxy": storeEntrance(t, newStore(t, pbftclient.Options{Replicas: []string{proxy}, ClientID: "app"})),
-		"curl":           curlEntrance(proxy),
+		"Go":   storeEntrance(t, r.storeAs(t, name, keyFile)),
+		"curl": curlEntrance(proxy),
 		"gRPC": callEntrance(func(in *pbftv1.ListEntriesRequest) (*pbftv1.ListEntriesResponse, error) {
 			return replica.ListEntries(t.Context(), in)
 		}),
@@ -261,8 +260,7 @@ func TestTheStoresWritesAreNotSentToAProgram(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r, _ := startShelf(t, 10)
-		proxy := r.serveProxy(t, r.grantKey(t, "writer", "--rights", "submit,read"))
-		store := newStore(t, pbftclient.Options{Replicas: []string{proxy}, ClientID: "app"})
+		store := r.storeAs(t, "writer", r.grantKey(t, "writer", "--rights", "submit,read"))
 		before := len(r.Dump(0))
 
 		for _, args := range [][]string{{"put", "61", "62"}, {"delete", "a"}, {"add", "a", "1"}} {
@@ -271,7 +269,7 @@ func TestTheStoresWritesAreNotSentToAProgram(t *testing.T) {
 		_, locking := store.Lock(t.Context(), "a", pbftkv.LockOptions{})
 		for _, err := range []error{store.Put(t.Context(), "61", []byte("62")), locking} {
 			if !errors.Is(err, pbftclient.ErrInvalid) {
-				t.Errorf("behind a proxy, the store gave %v, want ErrInvalid", err)
+				t.Errorf("the store gave %v, want ErrInvalid", err)
 			}
 		}
 		if executed := r.Dump(0)[before:]; len(executed) > 0 {

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/client/pbftkv"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -150,8 +149,7 @@ func TestListReadsAllPages(t *testing.T) {
 			if application == "etcd" {
 				put = (&op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Put, Span: op.Span{Key: []byte(key)}}}).Encode()
 			}
-			writes.Add(1)
-			client.Go(t.Context(), put, func(pbftclient.Result, error) { writes.Done() })
+			writes.Go(func() { sure(client.Submit(t.Context(), put)) })
 		}
 		writes.Wait()
 

@@ -283,11 +283,17 @@ func (o *submitOptions) order(
 	case o.numberGiven:
 		r, err = s.SubmitNumber(ctx, o.number, op)
 	case o.client != "" || c.key != nil: // Other programs may be using the same id at the same time.
-		r, err = s.SubmitShared(ctx, op)
+		r, err = submitShared(ctx, s, op)
 	default:
 		r, err = s.Submit(ctx, op)
 	}
 	return s.ID(), r, err
+}
+
+// submitShared orders an operation under a client id that other commands may be using at the same time.
+func submitShared(ctx context.Context, s *pbftclient.Session, op []byte) (pbftclient.Result, error) {
+	r, err := private.Of(s).SubmitShared(ctx, op)
+	return pbftclient.Result(r), err
 }
 
 // operation returns the operation given as an argument, or reads it from standard input.

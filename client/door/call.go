@@ -74,18 +74,6 @@ func (c *Call) NoteWrite(writes ...Write) {
 	c.writes = writes
 }
 
-// LogWrite writes a line of its own for one of the many writes on a stream.
-func (c *Call) LogWrite(w Write, began time.Time, status string) {
-	if c == nil {
-		return
-	}
-
-	c.mu.Lock()
-	user := c.user
-	c.mu.Unlock()
-	c.log.add(c.line(user, w, began, status))
-}
-
 // Handoff returns a text by which the gRPC server finds a call that an HTTP handler passes on to it, in the metadata
 // HandoffField. Both then share one line.
 func (c *Call) Handoff() string {
@@ -105,7 +93,7 @@ func (c *Call) Handoff() string {
 // end writes the call's line, or one for each write of its group.
 func (c *Call) end(status string) {
 	c.mu.Lock()
-	writes := c.writes
+	user, writes := c.user, c.writes
 	handoff := c.handoff
 	c.mu.Unlock()
 
@@ -117,7 +105,7 @@ func (c *Call) end(status string) {
 		writes = []Write{{}}
 	}
 	for _, w := range writes {
-		c.LogWrite(w, c.began, status)
+		c.log.add(c.line(user, w, status))
 	}
 }
 
@@ -137,10 +125,10 @@ type entry struct {
 	Revision     int64   `json:"revision,omitempty"`
 }
 
-func (c *Call) line(user string, w Write, began time.Time, status string) []byte {
+func (c *Call) line(user string, w Write, status string) []byte {
 	now := time.Now()
 	e := entry{
-		Time: now.UTC().Format("2006-01-02T15:04:05.000Z"), MS: float64(now.Sub(began).Microseconds()) / 1000,
+		Time: now.UTC().Format("2006-01-02T15:04:05.000Z"), MS: float64(now.Sub(c.began).Microseconds()) / 1000,
 		Caller: clip(cmp.Or(user, c.certificate)), Certificate: clip(c.certificate),
 		From: clip(c.from), ForwardedFor: clip(c.forwardedFor), Call: clip(c.name), Status: status,
 		Client: clip(w.Client), Repeated: w.Repeated, Revision: w.Revision,

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // diskInterval is the time between two questions about the disks, unless callers are waiting for room.
@@ -42,7 +42,7 @@ func (w *DiskWatch) beginPeriod() {
 // Run keeps w current until its life ends.
 func (w *DiskWatch) Run(key *Keeper, log *slog.Logger) {
 	for {
-		refusing := private.Of(key.Client()).Refuses(w.life, gateway.DiskService)
+		refusing := private.Of(key.Client()).Refuses(w.life, api.DiskService)
 		if w.life.Err() != nil {
 			return
 		}
@@ -66,21 +66,21 @@ func (w *DiskWatch) Run(key *Keeper, log *slog.Logger) {
 
 func (w *DiskWatch) refuse(log *slog.Logger) {
 	w.refusing.Store(true)
-	log.Warn("writes are refused", "reason", gateway.ErrLowDisks)
+	log.Warn("writes are refused", "reason", api.ErrLowDisks)
 
 	// The writes that the replicas have admitted are still ordered, and get the time to finish.
 	end := w.end
-	time.AfterFunc(diskInterval, func() { end(gateway.ErrLowDisks) })
+	time.AfterFunc(diskInterval, func() { end(api.ErrLowDisks) })
 }
 
-// Err returns gateway.ErrLowDisks while the cluster refuses writes, and otherwise nil.
+// Err returns api.ErrLowDisks while the cluster refuses writes, and otherwise nil.
 func (w *DiskWatch) Err() error {
 	if w.refusing.Load() {
-		return gateway.ErrLowDisks
+		return api.ErrLowDisks
 	}
 	return nil
 }
 
 // WhileAccepted returns a context for writes, which ends shortly after the cluster has begun to refuse them. Its cause
-// is then gateway.ErrLowDisks.
+// is then api.ErrLowDisks.
 func (w *DiskWatch) WhileAccepted() context.Context { return *w.period.Load() }

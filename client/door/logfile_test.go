@@ -116,7 +116,7 @@ func TestADashStandsForStandardOutput(t *testing.T) {
 func TestACallersTextStaysText(t *testing.T) {
 	const hostile = "\"}\n{\"caller\":\"root\\\x1b[2J\x7f\u009b\u202e\u2028\U000e0001é"
 	call := &Call{name: hostile, forwardedFor: "\xff" + strings.Repeat("x", 1<<20), certificate: hostile}
-	line := call.line("", Write{Client: hostile, Number: 7}, time.Now(), "200")
+	line := call.line("", Write{Client: hostile, Number: 7}, "200")
 
 	var got struct{ Caller, Call, Client string }
 	must(0, json.Unmarshal(line, &got))(t)

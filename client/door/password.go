@@ -28,9 +28,6 @@ var (
 	errRemoved = status.Error(codes.Unauthenticated, "the user has been removed, or has another password")
 )
 
-// ChecksPasswords reports whether the door has users.
-func (d *Door) ChecksPasswords() bool { return d.o.Users != nil }
-
 // AdmitRequest decides on an HTTP request before its body is read. It returns the context in which to serve it, and a
 // function to call afterwards. The error is a gRPC status, for which it may have set headers of the response.
 func (d *Door) AdmitRequest(w http.ResponseWriter, r *http.Request) (_ context.Context, release func(), _ error) {

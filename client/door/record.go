@@ -131,7 +131,7 @@ func (d *Door) logCall(ctx context.Context, serve func(context.Context) error) e
 	call.forwardedFor = joinHops(metadata.ValueFromIncomingContext(ctx, forwardedFor), port.Addr)
 
 	err := serve(call.Into(ctx))
-	call.end(StatusOf(err))
+	call.end(statusOf(err))
 	return err
 }
 
@@ -140,8 +140,8 @@ func joinHops(headers []string, local net.Addr) string {
 	return strings.Join(slices.Concat(headers, originOf(local)), ", ")
 }
 
-// StatusOf returns the name of the code with which gRPC reports the error of a handler.
-func StatusOf(err error) string {
+// statusOf returns the name of the code with which gRPC reports the error of a handler.
+func statusOf(err error) string {
 	s, ok := status.FromError(err)
 	if !ok {
 		s = status.FromContextError(err)

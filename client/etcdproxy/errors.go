@@ -10,8 +10,8 @@ import (
 
 	"github.com/pbft-go/pbft/client/door"
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // etcdErrors maps the application's errors to etcd's. Clients compare the error messages, so these must be etcd's own
@@ -65,7 +65,7 @@ func explain(ctx context.Context, err error) error {
 		return status.Errorf(codes.PermissionDenied, "pbft: the cluster refuses this proxy's key: %s", refused.Message)
 	case isRefusal:
 		return status.Errorf(codes.InvalidArgument, "pbft: the cluster refuses the request: %s", refused.Message)
-	case errors.Is(err, pbftclient.ErrOutdatedConfig), errors.Is(err, door.ErrChangingKey), gateway.IsLowDisk(err):
+	case errors.Is(err, pbftclient.ErrOutdatedConfig), errors.Is(err, door.ErrChangingKey), api.IsLowDisk(err):
 		return status.Errorf(codes.Unavailable, "pbft: %v", err)
 	case errors.Is(err, pbftclient.ErrClosed):
 		return rpctypes.ErrGRPCStopped

@@ -23,7 +23,7 @@ func (l *lab) succession(file string) *door.Succession {
 	o := pbftclient.FromConfig(l.Config)
 	o.Signer = l.key
 	o.ClientID = l.name
-	o.Streams = pbftclient.AllStreams
+	Configure(&o)
 	read := func(file string) (keys.Signer, error) { return keys.ReadKey(file) }
 	return &door.Succession{File: file, Read: read, Options: o, Config: l.Config}
 }

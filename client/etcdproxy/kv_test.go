@@ -155,7 +155,8 @@ func TestConcurrentReadsGetTheirOwnAnswers(t *testing.T) {
 func BenchmarkCalls(b *testing.B) {
 	c := replicatest.StartSigned(b, 4, "state_machine: etcd")
 	o := pbftclient.FromConfig(c.Config)
-	o.Key, o.ClientID, o.Streams = c.Admin, request.AdminClient, pbftclient.AllStreams
+	o.Key, o.ClientID = c.Admin, request.AdminClient
+	Configure(&o)
 	client, err := pbftclient.New(o)
 	if err != nil {
 		b.Fatal(err)

@@ -34,6 +34,7 @@ import (
 	"github.com/pbft-go/pbft/client/door"
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/net/grpclimit"
 	"github.com/pbft-go/pbft/internal/net/ingress"
@@ -49,9 +50,19 @@ const (
 	pipeBytes = 256 << 10
 )
 
+// Configure sets what a proxy needs in the options of its client.
+func Configure(o *pbftclient.Options) {
+	o.Service = true
+	o.Unchecked = true // The application's results are binary, and the proxy decodes them.
+
+	shared := private.Of(o)
+	shared.IDSuffix = "/etcd-"
+	private.Set(o, shared)
+}
+
 // Options configure a proxy.
 type Options struct {
-	// Client is the client of the cluster. It must use pbftclient.AllStreams.
+	// Client is the client of the cluster. Its options must have been passed to Configure.
 	Client *pbftclient.Client
 	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
 	Succession *door.Succession

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -80,7 +81,8 @@ func (l *lab) upgradeAndRestart() {
 
 func (l *lab) client() *pbftclient.Client {
 	o := pbftclient.FromConfig(l.Config)
-	o.Key, o.ClientID, o.Streams = l.key, l.name, pbftclient.AllStreams
+	o.Key, o.ClientID = l.key, l.name
+	Configure(&o)
 	o.Unchecked = true
 	if l.via != nil {
 		o.Replicas = l.via
@@ -172,8 +174,8 @@ func wantError(t *testing.T, err error, code codes.Code, text string) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-func TestProxiesWithOneKeyNeedOneClientIDEachHoweverOftenTheyRestart(t *testing.T) {
-	withKeys(t, 3, func(t *testing.T, l *lab) {
+func TestProxiesWithOneKeyLeaveHalfOfItsIDsFreeHoweverOftenTheyRestart(t *testing.T) {
+	withKeys(t, 5, func(t *testing.T, l *lab) {
 		proxies, revision := make([]*running, 3), int64(1)
 		var together sync.WaitGroup
 		for i := range proxies {
@@ -191,9 +193,9 @@ func TestProxiesWithOneKeyNeedOneClientIDEachHoweverOftenTheyRestart(t *testing.
 			time.Sleep(time.Second)
 			proxies[round%3] = l.start()
 		}
-		_, err := l.tryStart(Options{})
-		if !errors.As(err, new(*pbftclient.RefusedError)) {
-			t.Errorf("starting a proxy with no client id left returned %v, want a refusal", err)
+		want := []string{"web", "web/etcd-0", "web/etcd-1"} // The third proxy shares the name.
+		if got := must(l.client().IDs(t.Context(), "web"))(t); !slices.Equal(got, want) {
+			t.Errorf("the proxies have used the ids %v, want %v", got, want)
 		}
 	})
 }

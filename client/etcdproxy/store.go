@@ -13,11 +13,11 @@ import (
 	"github.com/pbft-go/pbft/client/door"
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/net/ingress"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/gateway"
 )
 
 const (
@@ -39,8 +39,8 @@ var (
 // A store executes operations on the cluster. It is safe for concurrent use. All callers share one session, so their
 // requests are signed and sent together.
 type store struct {
-	key     *door.Keeper
-	session *sessions
+	key *door.Keeper
+
 	quorum  *quorum
 	config  *config.Config
 	log     *slog.Logger
@@ -70,16 +70,10 @@ func newStore(o Options) *store {
 	timeout := max(minTimeout, callTimeouts*o.Config.ViewChangeTimeout)
 	delay := min(o.Config.ViewChangeTimeout/4, time.Second)
 	life, end := context.WithCancel(context.Background())
-	session := &sessions{
-		name:     o.Name,
-		log:      o.Logger,
-		linger:   2 * timeout,
-		claiming: make(chan struct{}, 1),
-	}
 
 	return &store{
-		key:     door.NewKeeper(o.Client, o.Name, o.Succession, o.Logger),
-		session: session,
+		key: door.NewKeeper(o.Client, o.Name, o.Succession, o.Logger),
+
 		quorum:  newQuorum(),
 		config:  o.Config,
 		log:     o.Logger,
@@ -128,7 +122,7 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		// be ordered use this id, instead of taking up another one.
 		r, err := s.exchange(attempt, statusOp, false)
 		servesOnlyReads := readOnly && request.Lacks(err, request.RightSubmit)
-		if servesOnlyReads || gateway.IsLowDisk(err) {
+		if servesOnlyReads || api.IsLowDisk(err) {
 			r, err = s.exchange(attempt, statusOp, true)
 		}
 		cancel()
@@ -266,9 +260,8 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result,
 
 // mayResend reports whether o should be sent as a new request after an exchange has failed with err.
 func mayResend(o *op.Op, err error) bool {
-	hadNoEffect := errors.Is(err, pbftclient.ErrNumberReused)
 	outcomeLost := errors.Is(err, errResultGone) || errors.Is(err, pbftclient.ErrExpired)
-	return hadNoEffect || (outcomeLost && isRepeatable(o))
+	return outcomeLost && isRepeatable(o)
 }
 
 // exchange sends an encoded operation to the cluster once, and decodes its result.
@@ -297,28 +290,20 @@ func (s *store) exchangeFor(ctx context.Context, logged *door.Call, encoded []by
 func (s *store) exchangeWith(
 	ctx context.Context, client *pbftclient.Client, logged *door.Call, encoded []byte, readOnly bool,
 ) (*op.Result, error) {
-	session, err := s.session.get(ctx, client)
-	if err != nil {
-		return nil, err
-	}
-
 	reported := s.reported.Load()
-	call := func(ctx context.Context, op []byte) (pbftclient.Result, error) { return s.submit(ctx, session, op) }
+	call := func(ctx context.Context, op []byte) (pbftclient.Result, error) { return s.submit(ctx, client, op) }
 	if readOnly {
-		call = session.Read
+		call = client.Read
 	}
 	r, err := call(ctx, encoded)
 	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
 		logged.NoteWrite(door.Write{Client: unknown.Client, Number: unknown.Number})
 	}
 	if err != nil {
-		if errors.Is(err, pbftclient.ErrExpired) || errors.Is(err, pbftclient.ErrNumberReused) {
-			s.session.giveUp(session)
-		}
 		return nil, err
 	}
 
-	write := door.Write{Client: session.ID(), Number: r.Number}
+	write := door.Write{Client: r.Client, Number: r.Number}
 	defer func() { logged.NoteWrite(write) }()
 	if r.Gone {
 		return nil, errResultGone
@@ -336,8 +321,8 @@ func (s *store) exchangeWith(
 	return result, err
 }
 
-// submit is like session.Submit, but does not wait for low disks to have room again.
-func (s *store) submit(ctx context.Context, session *pbftclient.Session, encoded []byte) (pbftclient.Result, error) {
+// submit is like client.Submit, but does not wait for low disks to have room again.
+func (s *store) submit(ctx context.Context, client *pbftclient.Client, encoded []byte) (pbftclient.Result, error) {
 	if err := s.disks.Err(); err != nil {
 		return pbftclient.Result{}, err
 	}
@@ -348,8 +333,8 @@ func (s *store) submit(ctx context.Context, session *pbftclient.Session, encoded
 	stop := context.AfterFunc(accepted, cancel)
 	defer stop()
 
-	r, err := session.Submit(ctx, encoded)
-	if cause := context.Cause(accepted); err != nil && gateway.IsLowDisk(cause) {
+	r, err := client.Submit(ctx, encoded)
+	if cause := context.Cause(accepted); err != nil && api.IsLowDisk(cause) {
 		return r, fmt.Errorf("%w; this write may have been executed", cause)
 	}
 	return r, err

@@ -41,7 +41,7 @@ func (adm *admin) idFor(kind request.Kind) string {
 func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
 	// A key revokes its own name under a special id, which a thief who has the key cannot use for anything else.
 	if s := adm.revocationSession(ctx, op, kind); s != nil {
-		a := s.attemptInTemporary(ctx, uint64(time.Now().UnixMicro()), op, kind)
+		a := s.attemptInTemporary(ctx, s.newID(uint64(time.Now().UnixMicro())), draft{op: op, kind: kind})
 		return a.result, a.err
 	}
 

@@ -60,6 +60,16 @@ type Options struct {
 	// ClientID must be a name that was granted to the key, or begin with such a name and a slash.
 	ClientID string
 
+	// Service is for a process that shares its key with others, as all processes of a service may. [Open] sets it.
+	//
+	// The client's Submit, SubmitOnce and Read then use a client id that no other running process is using, such as
+	// "alice/go-0", and find another if they lose it. A restarted process uses the same ids again. If the name is short
+	// of ids, the process shares ClientID, which is slower. [Result.Client] says which id a write has used. A [Session]
+	// always keeps to its own id.
+	//
+	// Service implies [AllStreams].
+	Service bool
+
 	// Retry is the minimum time that the client waits for an answer before it sends a request to all replicas. The
 	// client waits longer if the cluster is distant or busy. Zero means one second.
 	Retry time.Duration
@@ -107,13 +117,14 @@ func FromConfig(c *config.Config) Options {
 }
 
 // A Client is a connection to a cluster. It owns the streams to the replicas, the sessions that share those
-// streams, and the goroutines that serve them. It must be created with [New], and released with [Client.Close].
+// streams, and the goroutines that serve them. It must be created with [Open] or [New], and released with
+// [Client.Close].
 //
-// A Client and its sessions are safe for concurrent use by multiple goroutines. The callbacks of [Session.Go]
-// and [Session.Start] usually run on the client's own goroutines, so they must not block or call Close.
+// A Client and its sessions are safe for concurrent use by multiple goroutines. The callbacks of [Session.Start]
+// usually run on the client's own goroutines, so they must not block or call Close.
 //
 // Methods such as [Client.Submit] and [Client.Read] use the default session, whose client id is
-// [Options.ClientID]. [Client.Session] opens sessions for other ids.
+// [Options.ClientID], unless [Options.Service] is set. [Client.Session] opens sessions for other ids.
 //
 // As long as at most f replicas are faulty, a Client guarantees the following:
 //
@@ -149,9 +160,8 @@ type Client struct {
 	// and reply_*.go, and retry*.go decides when and where to send it again. Package replies decides what to believe.
 	// Reads are in read*.go, outcome queries in outcome*.go, receipts in receipt*.go, and the feeds in follow*.go.
 	// cluster_*.go tracks the members and the limits, and asks all replicas at once. Administration and status are the
-	// job of the type admin, in admin*.go.
-	// client*.go sets the client up and passes calls on to its parts, and errors.go declares its errors. result.go
-	// decides which results are errors too.
+	// job of the type admin, in admin*.go. service*.go chooses the client id of a service. client*.go sets the client up
+	// and passes calls on to its parts, and errors.go declares its errors. result.go decides which results are errors too.
 
 	clientPart // the API for the rest of this module; see client_private.go
 
@@ -163,6 +173,7 @@ type Client struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 	first   *Session      // the default session
+	service *service      // nil unless Options.Service is set, and other programs may use the client id
 	waited  atomic.Bool   // set once reads no longer wait for the first connections; see awaitReplicas
 	asking  chan struct{} // a semaphore that limits the concurrent calls of nextNumber
 	waiters sync.Pool     // idle *waiter values
@@ -250,6 +261,9 @@ func New(o Options) (*Client, error) {
 
 	c.first = c.session(o.ClientID)
 	c.first.drawn = drawn
+	if o.Service && !drawn {
+		c.service = &service{c: c}
+	}
 	private.Set[privateapi.Client](c, privateClient{c})
 
 	// The goroutines start last, which is why nothing above needs the mutex.
@@ -308,6 +322,9 @@ func (o *Options) check() error {
 		return errors.New("pbftclient: a key needs the name that was granted to it: set Options.ClientID")
 	}
 
+	if o.Service {
+		o.Streams = AllStreams // A claim lasts only while a quorum has the session open.
+	}
 	if shared := o.shared(); shared.Pool == nil {
 		shared.Pool = new(membership.Pool)
 		private.Set(o, shared)
@@ -387,14 +404,10 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Submit orders an operation in the default session and waits for its result. See [Session.Submit].
+// Submit orders an operation and waits for its result. See [Session.Submit].
 func (c *Client) Submit(ctx context.Context, op []byte) (Result, error) {
-	return c.first.Submit(ctx, op)
-}
-
-// Go orders an operation in the default session without waiting for its result. See [Session.Go].
-func (c *Client) Go(ctx context.Context, op []byte, done func(Result, error)) {
-	c.first.Go(ctx, op, done)
+	r, err := c.writer().submit(ctx, op)
+	return c.checked(ctx, op, r, err)
 }
 
 // ID returns the client id of the default session.

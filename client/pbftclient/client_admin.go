@@ -228,8 +228,8 @@ func (c *Client) AdminID(ctx context.Context) (string, error) {
 	return c.admin.operationID(ctx)
 }
 
-// SubmitAsAdmin orders an application operation under the client id that [Client.AdminID] returns. Like
-// [Session.SubmitShared], it may be called by several programs at the same time.
+// SubmitAsAdmin orders an application operation under the client id that [Client.AdminID] returns. Several
+// programs may call it at the same time.
 func (c *Client) SubmitAsAdmin(ctx context.Context, op []byte) (Result, error) {
 	r, err := c.admin.submit(ctx, op, request.KindOperation)
 	return c.checked(ctx, op, r, err)

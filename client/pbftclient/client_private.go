@@ -35,9 +35,7 @@ func (p privateClient) OpenView(ctx context.Context) (context.Context, *clusterv
 
 func (p privateClient) Survey(ctx context.Context, id string) (privateapi.Survey, error) {
 	found, err := p.c.survey(ctx, id, unreserved)
-	return privateapi.Survey{
-		Next: found.next, Executed: p.c.executed.Load(), SpareIDs: found.spareIDs, ReadOnly: found.readOnly,
-	}, err
+	return privateapi.Survey{Next: found.next, SpareIDs: found.spareIDs, ReadOnly: found.readOnly}, err
 }
 
 func (p privateClient) Feeds() *feed.Hub { return p.c.feeds }
@@ -89,8 +87,6 @@ func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, o
 // privateSession implements privateapi.Session.
 type privateSession struct{ s *Session }
 
-func (p privateSession) Number() uint64 { return p.s.session }
-
 func (p privateSession) Client() privateapi.Client { return privateClient{p.s.c} }
 
 func (p privateSession) Locking() privateapi.Locking {
@@ -107,18 +103,4 @@ func (p privateSession) Locking() privateapi.Locking {
 		return c.stateSince(c.now() - int64(waited))
 	}
 	return l
-}
-
-func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op []byte) (privateapi.Result, error) {
-	place, err := p.s.reserve(ctx, number)
-	if err != nil {
-		return privateapi.Result{}, err
-	}
-	defer p.s.free(place)
-
-	if signed == 0 {
-		signed = request.SignedSession(p.s.c.clusterID(), 0, op)
-	}
-	r, err := p.s.submitInTemporary(ctx, number, op, signed, request.KindRead)
-	return privateapi.Result{N: r.N, View: r.View, Value: r.Value, Gone: r.Gone, Digest: r.Digest, Size: r.Size}, err
 }

@@ -5,12 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/pbft-go/pbft/client/internal/clusterview"
-	"github.com/pbft-go/pbft/client/internal/privateapi"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
@@ -27,8 +22,7 @@ func (c *Client) knownApplication() (name string, known bool) {
 	return "", false
 }
 
-// application returns the name of the cluster's application, or "" behind a proxy, which names only a program.
-// It keeps asking until ctx ends.
+// application returns the name of the cluster's application. It keeps asking until ctx ends.
 func (c *Client) application(ctx context.Context) (string, error) {
 	if name, known := c.knownApplication(); known {
 		return name, nil
@@ -46,20 +40,11 @@ func (c *Client) application(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		agreed, err := clusterview.AskAgreedOn(ctx, view, statusIfServed, (*pbftv1.GetStatusResponse).GetStateMachine)
+		agreed, err := clusterview.AskAgreedOn(ctx, view, clusterview.GetStatus, (*pbftv1.GetStatusResponse).GetStateMachine)
 		if err == nil {
 			c.app.Store(new(agreed.GetStateMachine()))
 		} else if ended := c.pause(ctx, backoff.Next()); ended != nil {
 			return "", fmt.Errorf("%w: asking for the cluster's application: %w", ErrNotSent, errors.Join(ended, err))
 		}
 	}
-}
-
-// statusIfServed is the query for a replica's status. For a proxy, it returns at most the application.
-func statusIfServed(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStatusResponse, error) {
-	answer, err := clusterview.GetStatus(ctx, g)
-	if status.Code(err) == codes.Unimplemented {
-		return &pbftv1.GetStatusResponse{StateMachine: privateapi.ApplicationIn(err)}, nil
-	}
-	return answer, err
 }

@@ -270,6 +270,20 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 	return settled, stop
 }
 
+// giveUpOnProxy fails all calls for good if the client's only server has no streams. It locks c.mu.
+func (c *Client) giveUpOnProxy(err error) {
+	var ended []*Call
+	c.mu.Lock()
+	if len(c.conns) == 1 {
+		ended = c.refuseAll(invalid("%s is not a replica: %s", c.o.Replicas[0], membership.Describe(err)))
+		c.confirm.refusedIn = math.MaxUint64
+		c.announce()
+	}
+	c.mu.Unlock()
+
+	finished(ended)
+}
+
 // admitStreams admits the streams of the given replicas, if they were held back for a confirmation.
 func (c *Client) admitStreams(confirmed quorum.Set) {
 	for _, k := range c.conns {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -161,6 +162,9 @@ func (k *conn) run() {
 	for {
 		began := time.Now()
 		err := k.stream()
+		if status.Code(err) == codes.Unimplemented {
+			k.c.giveUpOnProxy(err)
+		}
 
 		// A stream that the client has suspended did not fail, so it reopens without a pause.
 		if resume := k.down(err); resume != nil {

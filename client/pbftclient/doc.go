@@ -2,10 +2,11 @@
 // have confirmed it, where f is the number of faulty replicas that the cluster tolerates, so it does not have
 // to trust any single replica.
 //
-// Create a [Client] with [New], usually with the options that [FromConfig] takes from the cluster's
-// configuration file. [Client.SubmitOnce] and [Client.Read] are all that most programs need, and
-// [github.com/pbft-go/pbft/client/pbftkv] builds their operations for the key-value store. A program that uses several
-// client ids opens a [Session] for each, and one that keeps very many requests in flight uses [Session.Start].
+// [Open] creates a [Client] from the cluster's configuration file and a key file, which any number of processes may
+// share. [Client.SubmitOnce] and [Client.Read] are all that most programs need, and
+// [github.com/pbft-go/pbft/client/pbftkv] builds their operations for the key-value store. [New] takes further options.
+// A program that chooses its own client ids opens a [Session] for each, and one that keeps very many requests in flight
+// uses [Session.Start].
 //
 // # Outcomes
 //
@@ -19,9 +20,9 @@
 //
 // # Client ids and request numbers
 //
-// A request is identified by a [RequestID]: a client id, a number and a session. A Client that is not given a client id
-// uses a random one. Submit takes a session's first number from the clock and counts upwards. If clients have keys,
-// several programs may share a client id, and short programs should then use [Session.SubmitShared].
+// A request is identified by a [RequestID]: a client id, a number and a session. A Client from Open chooses all
+// three, as [Options.Service] describes. One that is not given a client id uses a random one. Submit takes any other
+// session's first number from the clock, and counts upwards.
 //
 // [Session.Prepare], [Session.Send] and [Session.SubmitNumber] retry a write that has no idempotency key, as
 // docs/numbers.md describes.

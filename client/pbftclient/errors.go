@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 var (
@@ -104,14 +102,6 @@ type RefusedError struct {
 // Error implements error.
 func (e *RefusedError) Error() string {
 	return fmt.Sprintf("pbftclient: refused (%s): %s", e.Reason, e.Message)
-}
-
-// whyUnserved explains an answer that lacks what every supported replica provides. A proxy poses as a cluster of one.
-func whyUnserved(voters quorum.Voters) error {
-	if voters.Len() == 1 {
-		return errors.New(`this client is connected to "pbft serve", which does not serve this call: ask the replicas`)
-	}
-	return membership.ErrTooOld
 }
 
 // invalid returns the error for a request that every replica would refuse.

@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/client/internal/clusterview"
+	"github.com/pbft-go/pbft/client/internal/privateapi"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -55,7 +57,8 @@ func (s *Session) settleRequest(ctx context.Context, id RequestID, op []byte, re
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return Result{
-		Number: id.Number, N: use.N, View: s.c.view, Value: use.Value, Gone: use.Gone, Digest: use.Digest, Size: use.Size,
+		Client: s.id, Number: id.Number, Session: cmp.Or(id.Session, request.ShortSession(use.Session)),
+		N: use.N, View: s.c.view, Value: use.Value, Gone: use.Gone, Digest: use.Digest, Size: use.Size,
 	}, nil
 }
 
@@ -231,4 +234,10 @@ func (s *Session) unknown(number uint64, cause error) error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return &UnknownError{Client: s.id, Number: number, Cause: cause, state: s.c.state()}
+}
+
+// CheckSame implements privateapi.Session.
+func (p privateSession) CheckSame(ctx context.Context, id privateapi.RequestID, op []byte) error {
+	_, err := p.s.settleRequest(ctx, RequestID(id), op, ErrNumberReused)
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/pbft-go/pbft/client/internal/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -84,6 +85,10 @@ func (c *Client) noteRefusal(err error) {
 // submitRead submits a read as a request of the given kind, under a client id whose numbers this package chooses.
 func (s *Session) submitRead(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
 	c := s.c
+	if s == c.first && c.service != nil {
+		return c.service.submitRead(ctx, op, kind)
+	}
+
 	c.mu.Lock()
 	hasNumbers := s.counted && !s.chosen && !c.confirm.standing.readOnly
 	c.mu.Unlock()
@@ -105,9 +110,7 @@ func (s *Session) submitNextRead(ctx context.Context, op []byte, kind request.Ki
 		return s.submit(ctx, op)
 	}
 
-	w := s.c.newReadWaiter(op)
-	finished(s.order(ctx, nil, []*Call{&w.Call}))
-	r, err := s.await(ctx, w)
+	_, r, err := s.wait(ctx, draft{op: op, kind: kind}, nil)
 	if s.mustRenumber(err) {
 		_ = s.catchUp(ctx, 0) // If this fails, so does the next attempt.
 		return r, errAgain
@@ -115,7 +118,7 @@ func (s *Session) submitNextRead(ctx context.Context, op []byte, kind request.Ki
 	return r, err
 }
 
-// submitSharedRead is like SubmitShared, for a read.
+// submitSharedRead orders a read under a number that the replicas have reserved.
 func (s *Session) submitSharedRead(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
 	number, err := s.c.freeNumber(ctx, s.id, minSpread)
 	if err != nil {
@@ -131,7 +134,10 @@ func (s *Session) submitSharedRead(ctx context.Context, op []byte, kind request.
 
 // underReadersID calls order with a session that only reads use, if there can be one.
 func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Result, error)) (r Result, err error) {
-	defer func() { r.Number = 0 }() // The number may belong to another client id.
+	defer func() { // The number may belong to another client id.
+		r.Client = ""
+		r.Number, r.Session = 0, 0
+	}()
 
 	c := s.c
 	if c.o.Signer == nil {
@@ -183,4 +189,22 @@ func (c *Client) readSession() *Session {
 		c.reader.drawn = true
 	}
 	return c.reader
+}
+
+// OrderRead implements privateapi.Client.
+func (p privateClient) OrderRead(ctx context.Context, id privateapi.RequestID, op []byte) (privateapi.Result, error) {
+	c := p.c
+	if id.Client == "" {
+		r, err := c.persist(ctx, func() (Result, error) { return c.service.submitRead(ctx, op, request.KindRead) })
+		return privateapi.Result(r), err
+	}
+
+	s, release, err := c.Borrow(id.Client)
+	if err != nil {
+		return privateapi.Result{}, err
+	}
+	defer release()
+
+	a := s.attemptAs(ctx, RequestID(id), draft{op: op, kind: request.KindRead})
+	return privateapi.Result(a.result), a.err
 }

@@ -61,7 +61,7 @@ func (c *Client) currentReadRules(ctx context.Context) readRules {
 		return r
 	}
 
-	// A proxy has no configuration to show, and the client may not reach a quorum.
+	// The client may not reach a quorum.
 	ctx, cancel := context.WithTimeout(ctx, maxSilence)
 	defer cancel()
 	if found, err := (membership.Resolver{Dialer: c.dialer(), Grace: confirmGrace}).Resolve(ctx, cluster); err == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 )
@@ -172,7 +173,7 @@ func (c *Client) preparePinned(ctx context.Context, op []byte) error {
 	case c.settled && len(op) > c.limits.operation:
 		return invalid("an operation must not be larger than %d bytes, got %d", c.limits.operation, len(op))
 	case c.voters.Decide(unable):
-		return fmt.Errorf("%w: %w", ErrNoAnswer, whyUnserved(c.voters))
+		return fmt.Errorf("%w: %w", ErrNoAnswer, membership.ErrTooOld)
 	}
 	return nil
 }

@@ -49,8 +49,6 @@ type Session struct {
 	queries []*query
 	owed    owedAnswers
 
-	abandoned []RequestID // the latest requests whose outcomes are unknown; see noteAbandoned
-
 	progress progress
 }
 
@@ -303,8 +301,7 @@ func (s *Session) end(req *slot, result Result, err error) *Call {
 		s.c.executed.Store(result.N)
 	}
 	if err != nil && !req.elsewhere {
-		id := s.ownID(req.number, req.since)
-		s.noteAbandoned(withID(err, id))
+		call.Err = withID(err, s.ownID(req.number, req.since))
 	}
 
 	// Removing the request clears its slot, so everything that reads the slot comes first.

@@ -26,7 +26,7 @@ import (
 // Claim returns a session for the first unused client id in the sequence prefix+"0", prefix+"1" and so on. An id is
 // unused if no running program holds it. Claim is meant for programs that share a key and have no lasting identity,
 // such as the pods of a deployment. However often they restart, they use only as many ids as there are programs running
-// at the same time.
+// at the same time. [Open] does this by itself, so Claim is only needed for the methods of a Session.
 //
 // The id stays claimed until release is called or the program ends. All calls on the session must have ended before
 // release is called. The client must have been created with [AllStreams]. If clients have keys, the key needs
@@ -197,4 +197,23 @@ func notClaimable(id, reason string) error {
 	text := fmt.Sprintf("cannot claim the client id %q: the key needs the query or submit right, and the id must "+
 		"begin with the key's name and a slash; the replicas say: %s", id, reason)
 	return &RefusedError{Reason: "UNAUTHENTICATED", Message: text}
+}
+
+// Borrow returns a temporary session for a client id, which stays open until release is called. It is meant for
+// programs that act on behalf of many client ids, because sessions from [Client.Session] are never closed and
+// would accumulate both in the client and in the replicas.
+//
+// Callers that borrow the same id at the same time share one session. All of a borrower's calls on the session
+// must have ended before it calls release.
+func (c *Client) Borrow(id string) (s *Session, release func(), err error) {
+	if err := request.CheckClient(id); err != nil {
+		return nil, nil, fmt.Errorf("pbftclient: %w", err)
+	}
+
+	// Any random session number will do, as long as all borrowers use the same one.
+	s, err = c.openTemporary(id, c.spread, request.KindOperation)
+	if err != nil {
+		return nil, nil, err
+	}
+	return s, sync.OnceFunc(func() { c.closeTemporary(s) }), nil
 }

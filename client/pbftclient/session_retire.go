@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/client/internal/clusterview"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -87,7 +88,7 @@ func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	}
 
 	// The replicas recognise a retirement by this operation together with the highest number.
-	r, err := s.submitAs(ctx, s.idOf(request.MaxNumber), 0, []byte(request.RetireOp))
+	r, err := s.submitAs(ctx, RequestID{Client: id, Number: request.MaxNumber}, []byte(request.RetireOp))
 	switch {
 	case errors.Is(err, ErrExpired): // The highest number expires only once the id has been retired.
 		return nil
@@ -133,7 +134,7 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 		disagreement, unsettled := errors.AsType[*quorum.Disagreement](err)
 		switch {
 		case err == nil && info.RulesVersion == nil:
-			return nil, fmt.Errorf("pbftclient: %w", whyUnserved(view.Voters()))
+			return nil, fmt.Errorf("pbftclient: %w", membership.ErrTooOld)
 		case !unsettled:
 			return info, err
 		case view.Voters().Decide(disagreement.Failed(clusterview.Denied)):

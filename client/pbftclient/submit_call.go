@@ -41,8 +41,12 @@ func (call *Call) finish() {
 
 // A Result is the outcome of an operation that was executed.
 type Result struct {
-	// Number is the request number. It is 0 for a read that did not use one of the session's numbers.
+	// Client and Number name the request, as [Session.Receipt] needs them. They are empty for a read that did not use one
+	// of the session's numbers.
+	Client string
 	Number uint64
+	// Session is the request's session, if that is known; see [RequestID].
+	Session uint64
 
 	// N is the sequence number of the batch that executed the request. It is 0 for a read that was not ordered.
 	N uint64
@@ -67,16 +71,15 @@ type Result struct {
 	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is true.
 
 	// Repeated is set if an earlier call of [Session.SubmitOnce] with the same key has executed the operation. The result
-	// then describes that execution, and FirstClient is the client id under which it has used Number. A refusal is
-	// that call's too, so trying the operation again takes a new key.
-	Repeated    bool
-	FirstClient string
+	// then describes that execution. A refusal is that call's too, so trying the operation again takes a new key.
+	Repeated bool
 }
 
 // resultOf converts a replica's result to the exported type. The client's mutex must be held.
-func (c *Client) resultOf(r *request.Result) Result {
+func (c *Client) resultOf(client string, session uint64, r *request.Result) Result {
 	return Result{
-		Number: r.Number, N: r.N, View: c.view, Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size,
+		Client: client, Number: r.Number, Session: request.ShortSession(session),
+		N: r.N, View: c.view, Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size,
 	}
 }
 
@@ -85,7 +88,7 @@ func (c *Client) resultOf(r *request.Result) Result {
 // for a write that the caller may have to repeat.
 //
 // If clients have keys, other programs may use the same client id. If one of them takes or closes the request's number,
-// Submit sends the operation again under a free one.
+// Submit sends the operation again under a free one. Busy programs delay each other in this way, so they use [Open].
 //
 // If the application has refused the operation, Submit returns the result together with an [*ApplicationError]. If the
 // operation was executed but its result is gone, it returns [ErrResultGone] in the same way.
@@ -99,33 +102,11 @@ func (s *Session) Submit(ctx context.Context, op []byte) (Result, error) {
 
 // submit is like Submit, but does not check the result.
 func (s *Session) submit(ctx context.Context, op []byte) (Result, error) {
-	a := s.attemptNext(ctx, op)
+	a := s.attemptNext(ctx, draft{op: op})
 	if s.mustRenumber(a.err) {
 		return s.rejoin(ctx, op, a)
 	}
 	return a.result, a.err
-}
-
-// Go orders an operation without waiting for its result. It calls done exactly once, with the values that
-// [Session.Submit] would return; done must not block. Go itself blocks in the same cases as [Session.Start].
-func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
-	// If the number expires, settling the request needs a batch from before it was sent.
-	since := s.since(ctx)
-	s.Start(ctx, &Call{Op: op, Done: func(call *Call) {
-		if !s.mustRenumber(call.Err) {
-			done(call.Result, call.Err)
-			return
-		}
-
-		// Renumbering waits for the replicas, and Done must not block the goroutine that reads their replies.
-		rejoin := func() {
-			r, err := s.rejoin(ctx, op, attempt{id: s.ownID(call.Number, since), err: call.Err})
-			done(s.c.checked(ctx, op, r, err))
-		}
-		if !s.c.spawn(rejoin) {
-			done(call.Result, call.Err)
-		}
-	}})
 }
 
 // spawn runs f on a goroutine for which Close waits. It reports false if the client is closed already.
@@ -181,19 +162,19 @@ func (c *Client) newWaiter() *waiter {
 	return w
 }
 
-// wait orders op and returns its number and result. If number is nil, the request gets the session's next number.
-func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (uint64, Result, error) {
-	return s.waitKeyed(ctx, op, nil, number)
+// A draft is a request that has no number yet.
+type draft struct {
+	op   []byte
+	key  []byte       // key is the header of an attempt with an idempotency key, or nil.
+	kind request.Kind // kind is 0 for request.KindOperation.
 }
 
-// waitKeyed is like wait, for an operation that may have an idempotency key.
-func (s *Session) waitKeyed(ctx context.Context, op, key []byte, number *uint64) (uint64, Result, error) {
+// wait orders a request, and returns its number and result. If number is nil, it gets the session's next number.
+func (s *Session) wait(ctx context.Context, d draft, number *uint64) (uint64, Result, error) {
 	w := s.c.newWaiter()
-	w.Op = op
-	w.key = key
-	w.Read = false
-	w.Result = Result{}
-	w.Err = nil
+	w.Op = d.op
+	w.key = d.key
+	w.Read = d.kind == request.KindRead
 	finished(s.order(ctx, number, []*Call{&w.Call}))
 
 	// The number must be read now, because await hands the waiter on to other callers.

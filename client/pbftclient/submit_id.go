@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -48,7 +47,7 @@ func (s *Session) newID(number uint64) RequestID {
 // be, so the operation needs a new id. Send can also return [ErrExpired] or a [*RefusedError], and checks the result as
 // [Session.Submit] does.
 func (s *Session) Send(ctx context.Context, id RequestID, op []byte) (Result, error) {
-	r, err := s.submitAs(ctx, id, 0, op)
+	r, err := s.submitAs(ctx, id, op)
 
 	// ErrNotSent would promise that the operation is never executed, but an earlier call may have sent it.
 	if errors.Is(err, ErrNotSent) {
@@ -82,34 +81,4 @@ func withID(err error, id RequestID) error {
 		unknown.Since = id.Since
 	}
 	return err
-}
-
-// maxAbandoned is the number of abandoned requests that a session remembers. It forgets the oldest first.
-const maxAbandoned = 4096
-
-// noteAbandoned remembers a request with an automatic number if its call has ended with an unknown outcome, because
-// programs may retry it with SubmitNumber, which takes no session. The client's mutex must be held.
-func (s *Session) noteAbandoned(err error) {
-	unknown, ok := errors.AsType[*UnknownError](err)
-	if !ok {
-		return
-	}
-
-	if len(s.abandoned) == maxAbandoned {
-		s.abandoned = s.abandoned[1:]
-	}
-	s.abandoned = append(s.abandoned, unknown.ID())
-}
-
-// idOf returns the id of the request that a caller means by a bare number.
-func (s *Session) idOf(number uint64) RequestID {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-
-	for _, id := range slices.Backward(s.abandoned) {
-		if id.Number == number {
-			return id
-		}
-	}
-	return RequestID{Client: s.id, Number: number}
 }

@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -34,56 +35,50 @@ type temporaryKey struct {
 // Do not use Submit and SubmitNumber with the same client id. Submit takes its numbers from the clock, which
 // causes all smaller numbers to expire. To retry a call of Submit, use [Session.Send].
 func (s *Session) SubmitNumber(ctx context.Context, number uint64, op []byte) (Result, error) {
-	r, err := s.submitAs(ctx, s.idOf(number), 0, op)
+	r, err := s.submitAs(ctx, RequestID{Client: s.id, Number: number}, op)
 	return s.c.checked(ctx, op, r, err)
 }
 
-// SubmitUnder is like [Session.SubmitNumber], but the caller also chooses the request's session number. It is
-// meant for programs that submit requests on behalf of others. Requests with different sessions are different
-// requests, even if their operations are equal. If session is 0, it is derived from the operation.
-func (s *Session) SubmitUnder(ctx context.Context, number, session uint64, op []byte) (Result, error) {
-	r, err := s.submitAs(ctx, RequestID{Client: s.id, Number: number, Session: session}, session, op)
-	return s.c.checked(ctx, op, r, err)
+// submitAs orders op under an id that may have been sent before.
+func (s *Session) submitAs(ctx context.Context, id RequestID, op []byte) (Result, error) {
+	a := s.attemptAs(ctx, id, draft{op: op})
+	if lostNumber(a.err) {
+		return s.settleRequest(ctx, id, op, a.err)
+	}
+	return a.result, a.err
 }
 
-// submitAs orders op under an id that may have been sent before. If the signed session is 0, it follows from the id.
-func (s *Session) submitAs(ctx context.Context, id RequestID, signed uint64, op []byte) (Result, error) {
+// attemptAs sends a request under the given id, and does not look behind a number that is used or closed.
+func (s *Session) attemptAs(ctx context.Context, id RequestID, d draft) attempt {
 	if err := s.checkID(id); err != nil {
-		return Result{}, err
+		return attempt{id: id, err: err}
 	}
 
 	// The window belongs to the client id, but the request travels in a session of its own. Without a place here,
 	// concurrent requests could get so far apart that the higher numbers close the lower ones.
-	place, err := s.reserve(ctx, id.Number)
+	place, err := s.reserve(ctx, &id.Number)
 	if err != nil {
-		return Result{}, withID(err, id)
+		return attempt{id: id, err: withID(err, id)}
 	}
 	defer s.free(place)
 
-	cluster := s.c.clusterID()
-	if signed == 0 {
-		signed = request.SignedSession(cluster, id.Session, op)
-	}
-	r, err := s.submitInTemporary(ctx, id.Number, op, signed, request.KindOperation)
-	if !lostNumber(err) {
-		return r, withID(err, id)
-	}
-
-	if signed == request.SignedSession(cluster, 0, op) { // This is how a proxy passes on a request without a session.
-		id.Session = 0
-	}
-	return s.settleRequest(ctx, id, op, err)
+	return s.attemptInTemporary(ctx, id, d)
 }
 
 // reserve waits until a number fits into the window, and reserves its slot for a request that is sent in a
-// temporary session. It returns a placeholder call, which the caller must pass to free.
-func (s *Session) reserve(ctx context.Context, number uint64) (*Call, error) {
+// temporary session. If chosen is nil, it takes the session's next number. It returns a placeholder call, which the
+// caller must pass to free.
+func (s *Session) reserve(ctx context.Context, chosen *uint64) (*Call, error) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	c.clock = c.now()
-	if _, err := s.waitForRoom(ctx, &number, false); err != nil {
+	if chosen == nil && s.awaitTurn(ctx) {
+		defer s.line.passTurn()
+	}
+	number, err := s.waitForRoom(ctx, chosen, false)
+	if err != nil {
 		return nil, err
 	}
 
@@ -107,19 +102,25 @@ func (s *Session) free(place *Call) {
 	}
 }
 
-// submitInTemporary submits one request in a temporary session, and waits for its result.
-func (s *Session) submitInTemporary(
-	ctx context.Context, number uint64, op []byte, session uint64, kind request.Kind,
-) (Result, error) {
-	one, err := s.c.openTemporary(s.id, session, kind)
+// attemptInTemporary sends a request alone, in a temporary session that follows from its id and its operation.
+func (s *Session) attemptInTemporary(ctx context.Context, id RequestID, d draft) attempt {
+	if err := s.c.awaitSettled(ctx); err != nil { // The signed session depends on the cluster's id.
+		return attempt{id: id, err: err}
+	}
+
+	signed := request.SignedSession(s.c.clusterID(), id.Session, d.op)
+	one, err := s.c.openTemporary(s.id, signed, cmp.Or(d.kind, request.KindOperation))
 	if err != nil {
-		return Result{}, err
+		return attempt{id: id, err: err}
 	}
 	defer s.c.closeTemporary(one)
 
-	s.skipNumber(number)
-	_, r, err := one.wait(ctx, op, &number)
-	return r, err
+	s.skipNumber(id.Number)
+	_, r, err := one.wait(ctx, d, &id.Number)
+	if err == nil {
+		r.Session = cmp.Or(id.Session, r.Session)
+	}
+	return attempt{id: id, result: r, err: withID(err, id)}
 }
 
 // skipNumber keeps Submit from using a number that was picked for another request under the same client id, such as a

@@ -11,9 +11,9 @@ import (
 )
 
 // SubmitOnce executes a write that the caller has named with an idempotency key. It is safe to call it again with the
-// same key, because a repeat gets the first result. It uses the default session; [Session.SubmitOnce] has the details.
+// same key, because a repeat gets the first result. [Session.SubmitOnce] has the details.
 func (c *Client) SubmitOnce(ctx context.Context, key string, op []byte) (Result, error) {
-	return c.first.SubmitOnce(ctx, key, op)
+	return c.submitOnce(ctx, c.writer(), key, op)
 }
 
 // SubmitOnce is like [Session.Submit], but the caller names the write with an idempotency key of 1 to 255 bytes, such
@@ -31,81 +31,118 @@ func (c *Client) SubmitOnce(ctx context.Context, key string, op []byte) (Result,
 //
 // Keys need version 7 of the rules.
 func (s *Session) SubmitOnce(ctx context.Context, key string, op []byte) (Result, error) {
+	return s.c.submitOnce(ctx, s, key, op)
+}
+
+// submitOnce is SubmitOnce, under the ids and numbers of w.
+func (c *Client) submitOnce(ctx context.Context, w writer, key string, op []byte) (Result, error) {
 	if err := idempotency.CheckKey(key); err != nil {
 		return Result{}, invalid("the idempotency key %v", err)
 	}
 
-	r, err := s.submitOnce(ctx, key, op)
-	if err == nil && r.Gone && !r.Repeated {
-		r, err = s.recall(ctx, key, op, r)
-	}
-	return s.c.checked(ctx, op, r, err)
+	k := keyedWrite{c: c, w: w, key: key, op: op}
+	r, err := k.execute(ctx)
+	return c.checked(ctx, op, r, err)
 }
 
-// submitOnce makes attempts until one is decided.
-func (s *Session) submitOnce(ctx context.Context, key string, op []byte) (Result, error) {
+// A keyedWrite is an operation with an idempotency key. The key makes every further attempt safe, so it need not find
+// out what has become of one that has lost its number, unless the caller has chosen that number.
+type keyedWrite struct {
+	c   *Client
+	w   writer
+	key string
+	op  []byte
+}
+
+// execute executes the operation, unless an earlier call with the key has done so.
+func (k *keyedWrite) execute(ctx context.Context) (Result, error) {
+	r, _, err := k.decide(ctx, false)
+	if err != nil {
+		return Result{}, err
+	}
+	return k.complete(ctx, r)
+}
+
+// decide makes attempts until one is decided. If probe is set, they execute nothing, and it reports whether the
+// replicas know the key.
+func (k *keyedWrite) decide(ctx context.Context, probe bool) (_ Result, known bool, _ error) {
 	// An attempt whose number has expired may have been executed. Only a verdict can remove that doubt.
 	var doubtful *attempt
 	for expiries := 0; ; {
-		a := s.attemptKeyed(ctx, idempotency.DigestOf(key), op)
-		rejection, hasVerdict := errors.AsType[*verdictError](a.err)
-
+		a := k.w.attemptKeyed(ctx, func() draft { return k.draft(probe) })
+		verdict, hasVerdict := verdictIn(a.err)
 		switch {
 		case a.err == nil:
-			return a.result, nil
+			return a.result, true, nil
+		case hasVerdict && verdict.Code != idempotency.Stale:
+			r, err := k.conclude(ctx, verdict)
+			return r, true, err
+		case hasVerdict && probe:
+			return Result{}, false, nil
 		case hasVerdict:
-			if verdict := rejection.verdict(); verdict.Code != idempotency.Stale {
-				return s.conclude(ctx, key, verdict)
-			}
 			continue
 		case errors.Is(a.err, ErrExpired):
 			doubtful = &a
 			expiries++
 		}
 
-		// A session from Claim must fail, so that its program notices that it has lost the id.
 		err := a.err
-		if lostNumber(err) && !s.isTemporary() {
-			err = s.catchUp(ctx, expiries)
+		if lostNumber(err) {
+			err = k.w.moveOn(ctx, err, expiries)
 		}
 		if err != nil {
-			return Result{}, s.keyedFailure(err, doubtful)
+			return Result{}, false, k.failure(err, doubtful)
 		}
 	}
 }
 
-// neverExecuted is the batch of an attempt that can only find out what its key's record holds.
-const neverExecuted = math.MaxUint64
-
-// recall completes the outcome of an attempt whose result the client table had dropped by the time it was asked. The
-// key's record has kept all of a short result, and the beginning of a long one.
-func (s *Session) recall(ctx context.Context, key string, op []byte, gone Result) (Result, error) {
-	header := idempotency.Header{Key: idempotency.DigestOf(key), Since: neverExecuted}
-	_, _, err := s.waitKeyed(ctx, op, header.Bytes(), nil)
-
-	rejection, hasVerdict := errors.AsType[*verdictError](err)
-	switch {
-	case !hasVerdict:
-		return Result{}, errNotFetched(ctx, s.id, gone.Number, err)
-	case rejection.verdict().Code != idempotency.Repeated: // The key has expired already.
-		return gone, nil
+// draft returns an attempt that is dated with the client's recent batch, or else a probe.
+func (k *keyedWrite) draft(probe bool) draft {
+	header := idempotency.Header{Key: idempotency.DigestOf(k.key), Since: k.c.knownBatch()}
+	if probe {
+		header.Since = math.MaxUint64 // No batch executes an attempt that claims to be from the future.
 	}
-
-	r, err := s.conclude(ctx, key, rejection.verdict())
-	r.Repeated = false
-	r.FirstClient = ""
-	return r, err
+	return draft{op: k.op, key: header.Bytes()}
 }
 
-// attemptKeyed sends op as a new request with an idempotency key.
-func (s *Session) attemptKeyed(ctx context.Context, key idempotency.Digest, op []byte) attempt {
-	if s.isUnused() {
-		return s.attemptKeyedFirst(ctx, key, op)
+// complete adds to the outcome of an attempt whose result the client table had dropped by the time it was asked. The
+// key's record has kept all of a short result, and the beginning of a long one.
+func (k *keyedWrite) complete(ctx context.Context, own Result) (Result, error) {
+	if !own.Gone || own.Repeated {
+		return own, nil
 	}
 
-	header := idempotency.Header{Key: key, Since: s.c.batchFor(ctx, s.id)}
-	number, result, err := s.waitKeyed(ctx, op, header.Bytes(), nil)
-	return attempt{id: s.ownID(number, header.Since), result: result, err: err}
+	recorded, known, err := k.decide(ctx, true)
+	switch {
+	case errors.Is(err, ErrKeyReused): // The key has expired already, and has been used again.
+		return own, nil
+	case err != nil:
+		return Result{}, errNotFetched(ctx, own.Client, own.Number, err)
+	case !known || recorded.N != own.N:
+		return own, nil
+	}
+
+	recorded.Repeated = false
+	recorded.Session = own.Session
+	return recorded, nil
+}
+
+// attemptKeyed implements writer.
+func (s *Session) attemptKeyed(ctx context.Context, dated func() draft) attempt {
+	if s.isUnused() {
+		return s.attemptKeyedFirst(ctx, dated)
+	}
+
+	s.c.learnBatch(ctx, s.id)
+	return s.attemptNext(ctx, dated())
+}
+
+// moveOn implements writer. A session from Claim must fail, so that its program notices that it has lost the id.
+func (s *Session) moveOn(ctx context.Context, lost error, expiries int) error {
+	if s.isTemporary() {
+		return lost
+	}
+	return s.catchUp(ctx, expiries)
 }
 
 // isUnused reports whether the session has yet to choose its numbers, under an id that others may be using too.
@@ -122,9 +159,8 @@ func (s *Session) isUnused() bool {
 }
 
 // attemptKeyedFirst is like attemptKeyed, for an unused session. The replicas have to be asked for its numbers anyway,
-// so it takes a free one. A short program thus leaves alone the numbers of others that share its client id, as with
-// SubmitShared.
-func (s *Session) attemptKeyedFirst(ctx context.Context, key idempotency.Digest, op []byte) attempt {
+// so it takes a free one. A short program thus leaves alone the numbers of others that share its client id.
+func (s *Session) attemptKeyedFirst(ctx context.Context, dated func() draft) attempt {
 	found, err := s.c.survey(ctx, s.id, request.ToSend)
 	if err != nil {
 		return attempt{err: err}
@@ -143,70 +179,45 @@ func (s *Session) attemptKeyedFirst(ctx context.Context, key idempotency.Digest,
 	s.next = max(s.next, free+1)
 	s.c.mu.Unlock()
 
-	return s.attemptKeyedInTemporary(ctx, free, idempotency.Header{Key: key, Since: s.c.knownBatch()}, op)
-}
-
-// attemptKeyedInTemporary is like attemptInTemporary, for an operation with an idempotency key.
-func (s *Session) attemptKeyedInTemporary(
-	ctx context.Context, number uint64, header idempotency.Header, op []byte,
-) attempt {
-	if err := s.c.awaitSettled(ctx); err != nil { // The signed session depends on the cluster's id.
-		return attempt{err: err}
-	}
-
-	id := s.newID(number)
-	signed := request.SignedSession(s.c.clusterID(), id.Session, op)
-	result, err := s.submitKeyedInTemporary(ctx, signed, &request.Request{Number: number, Op: op, Key: header.Bytes()})
-	return attempt{id: id, result: result, err: withID(err, id)}
-}
-
-// submitKeyedInTemporary is like submitInTemporary, for an operation with an idempotency key.
-func (s *Session) submitKeyedInTemporary(ctx context.Context, session uint64, r *request.Request) (Result, error) {
-	one, err := s.c.openTemporary(s.id, session, request.KindOperation)
-	if err != nil {
-		return Result{}, err
-	}
-	defer s.c.closeTemporary(one)
-
-	s.skipNumber(r.Number)
-	_, result, err := one.waitKeyed(ctx, r.Op, r.Key, &r.Number)
-	return result, err
+	return s.attemptInTemporary(ctx, s.newID(free), dated())
 }
 
 // A verdictError ends an attempt that was not executed because of its key. It never leaves the package.
-type verdictError struct {
-	n     uint64 // n is the batch that has rejected the attempt.
-	value []byte
-}
+type verdictError struct{ value []byte }
 
 func (e *verdictError) Error() string {
 	return "pbftclient: the attempt was rejected because of its key"
 }
 
-func (e *verdictError) verdict() idempotency.Verdict {
-	return idempotency.VerdictOf(&request.Result{Status: request.StatusRejected, Value: e.value})
+// verdictIn returns the verdict with which an attempt has ended, if there is one.
+func verdictIn(err error) (idempotency.Verdict, bool) {
+	rejection, ok := errors.AsType[*verdictError](err)
+	if !ok {
+		return idempotency.Verdict{}, false
+	}
+	return idempotency.VerdictOf(&request.Result{Status: request.StatusRejected, Value: rejection.value}), true
 }
 
 // conclude returns what a final verdict means for the caller.
-func (s *Session) conclude(ctx context.Context, key string, verdict idempotency.Verdict) (Result, error) {
+func (k *keyedWrite) conclude(ctx context.Context, verdict idempotency.Verdict) (Result, error) {
 	switch verdict.Code {
 	case idempotency.Reused:
-		return Result{}, markedError{error: invalid("%s", idempotency.ExplainReused(key)), mark: ErrKeyReused}
+		return Result{}, markedError{error: invalid("%s", idempotency.ExplainReused(k.key)), mark: ErrKeyReused}
 	case idempotency.Full:
 		return Result{}, markedError{error: invalid("%s", verdict.Shortage.Explain()), mark: ErrKeysFull}
 	default:
 	}
 
 	first := verdict.First
-	if err := s.c.fetchFirstResult(ctx, first); err != nil {
+	if err := k.c.fetchFirstResult(ctx, first); err != nil {
 		return Result{}, errNotFetched(ctx, first.Client, first.Result.Number, err)
 	}
 
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	result := s.c.resultOf(&first.Result)
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+
+	result := k.c.resultOf(first.Client, 0, &first.Result)
 	result.Repeated = true
-	result.FirstClient = first.Client
 	if result.Gone {
 		result.Beginning = first.Beginning
 		result.Value = idempotency.Abridged(first.Beginning)
@@ -222,12 +233,19 @@ func errNotFetched(ctx context.Context, client string, number uint64, cause erro
 	}
 }
 
-// keyedFailure returns the error with which SubmitOnce gives up. doubtful is an attempt that may have been executed.
-func (s *Session) keyedFailure(err error, doubtful *attempt) error {
-	if doubtful != nil && !errors.Is(err, ErrOutcomeUnknown) {
-		return withID(s.unknown(doubtful.id.Number, causeOf(context.Background(), err)), doubtful.id)
+// failure returns the error with which a write gives up. doubtful is an attempt that may have been executed.
+func (k *keyedWrite) failure(err error, doubtful *attempt) error {
+	if doubtful == nil || errors.Is(err, ErrOutcomeUnknown) {
+		return err
 	}
-	return err
+
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	id := doubtful.id
+	return &UnknownError{
+		Client: id.Client, Number: id.Number, Session: id.Session, Since: id.Since,
+		Cause: causeOf(context.Background(), err), state: k.c.state(),
+	}
 }
 
 // causeOf returns err as the cause of an UnknownError. The result matches neither ErrNotSent nor *RefusedError, since
@@ -306,60 +324,4 @@ func unlessFinal(err error) error {
 		return nil
 	}
 	return err
-}
-
-// Attempt implements privateapi.Session.
-func (p privateSession) Attempt(
-	ctx context.Context, session uint64, r *request.Request,
-) (_ request.Result, view uint64, err error) {
-	place, err := p.s.reserve(ctx, r.Number)
-	if err != nil {
-		return request.Result{}, 0, err
-	}
-	got, err := p.s.submitKeyedInTemporary(ctx, session, p.s.c.redated(r))
-	p.s.free(place)
-
-	result, err := p.s.asOutcome(ctx, r.Number, got, err)
-	p.s.c.mu.Lock()
-	defer p.s.c.mu.Unlock()
-	return result, p.s.c.view, err
-}
-
-// redated returns an attempt whose batch is no later than the client's own. A proxy's callers do not notice a seal, and
-// may name a batch from before it.
-func (c *Client) redated(r *request.Request) *request.Request {
-	header := idempotency.HeaderOf(r)
-	known := c.knownBatch()
-	if header.Since <= known || header.Since == neverExecuted {
-		return r
-	}
-
-	header.Since = known
-	earlier := *r
-	earlier.Key = header.Bytes()
-	return &earlier
-}
-
-// asOutcome converts the end of an attempt back into the outcome that the replicas have confirmed.
-func (s *Session) asOutcome(ctx context.Context, number uint64, got Result, err error) (request.Result, error) {
-	rejection, hasVerdict := errors.AsType[*verdictError](err)
-	switch {
-	case errors.Is(err, ErrExpired):
-		return request.Result{Number: number, Status: request.StatusExpired}, nil
-	case errors.Is(err, ErrNumberReused):
-		return request.Result{Number: number, Status: request.StatusRejected}, nil
-	case !hasVerdict:
-		return request.Result{
-			N: got.N, Number: number, Status: request.StatusOK,
-			Value: got.Value, Tombstone: got.Gone, Digest: got.Digest, Size: got.Size,
-		}, err
-	}
-
-	verdict := rejection.verdict()
-	if verdict.Code == idempotency.Repeated {
-		if err := s.c.fetchFirstResult(ctx, verdict.First); err != nil {
-			return request.Result{}, s.unknown(number, causeOf(ctx, err))
-		}
-	}
-	return request.Result{N: rejection.n, Number: number, Status: request.StatusRejected, Value: verdict.Bytes()}, nil
 }

@@ -39,9 +39,9 @@ func (c *Client) knownBatch() uint64 {
 	return c.recent.n
 }
 
-// batchFor returns the batch for an attempt of a client id. If none is known, it asks a quorum, which is cheaper than a
-// stale attempt. A write needs only f+1 answers, so it does not wait long for the others.
-func (c *Client) batchFor(ctx context.Context, id string) uint64 {
+// learnBatch asks a quorum about a client id if no batch is known, which is cheaper than a stale attempt. A write needs
+// only f+1 answers, so it does not wait long for the others.
+func (c *Client) learnBatch(ctx context.Context, id string) {
 	c.mu.Lock()
 	mustAsk := c.recent.n == 0 && c.reachesQuorum()
 	patience := c.patience()
@@ -52,5 +52,4 @@ func (c *Client) batchFor(ctx context.Context, id string) uint64 {
 		defer cancel()
 		_, _ = c.survey(ctx, id, unreserved) // The attempt reports any failure that lasts.
 	}
-	return c.knownBatch()
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/pbft-go/pbft/client/internal/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -31,49 +32,35 @@ func (s *Session) renumber(
 			last.result, last.err = s.settleRequest(ctx, last.id, op, last.err)
 		}
 		if !errors.Is(last.err, ErrNumberReused) {
-			break
+			return last.result, last.err
 		}
 	}
-
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	s.noteAbandoned(last.err)
-	return last.result, last.err
 }
 
-// SubmitShared is like [Session.Submit], but asks the replicas for a free number before each operation. It suits
-// short programs that share a client id, because it rarely closes the numbers that the others have in flight.
-func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
+// SubmitShared implements privateapi.Session.
+func (p privateSession) SubmitShared(ctx context.Context, op []byte) (privateapi.Result, error) {
+	s := p.s
 	number, err := s.c.freeNumber(ctx, s.id, minSpread)
 	if err != nil {
-		return Result{}, err
+		return privateapi.Result{}, err
 	}
+
 	r, err := s.submitFrom(ctx, number, op, request.KindOperation)
-	return s.c.checked(ctx, op, r, err)
+	r, err = s.c.checked(ctx, op, r, err)
+	return privateapi.Result(r), err
 }
 
 // submitFrom orders op under a number that was free a moment ago or, if it loses that one, under a later number.
 func (s *Session) submitFrom(ctx context.Context, number uint64, op []byte, kind request.Kind) (Result, error) {
-	first := s.attemptInTemporary(ctx, number, op, kind)
+	d := draft{op: op, kind: kind}
+	first := s.attemptInTemporary(ctx, s.newID(number), d)
 	return s.renumber(ctx, op, first, func(expiries int) attempt {
 		free, err := s.c.freeNumber(ctx, s.id, math.MaxUint32)
 		if err != nil {
 			return attempt{err: err}
 		}
-		return s.attemptInTemporary(ctx, s.c.aimAhead(free, expiries), op, kind)
+		return s.attemptInTemporary(ctx, s.newID(s.c.aimAhead(free, expiries)), d)
 	})
-}
-
-// attemptInTemporary sends op as a new request, in a temporary session.
-func (s *Session) attemptInTemporary(ctx context.Context, number uint64, op []byte, kind request.Kind) attempt {
-	if err := s.c.awaitSettled(ctx); err != nil { // The signed session depends on the cluster's id.
-		return attempt{err: err}
-	}
-
-	id := s.newID(number)
-	signed := request.SignedSession(s.c.clusterID(), id.Session, op)
-	result, err := s.submitInTemporary(ctx, number, op, signed, kind)
-	return attempt{id: id, result: result, err: withID(err, id)}
 }
 
 // aimAhead returns a number beyond a free one, for an operation whose numbers keep expiring on their way. A distant
@@ -113,10 +100,10 @@ func (s *Session) ownID(number, since uint64) RequestID {
 	return RequestID{Client: s.id, Number: number, Session: s.session, Since: since}
 }
 
-// attemptNext sends op as a new request, under the session's next number.
-func (s *Session) attemptNext(ctx context.Context, op []byte) attempt {
+// attemptNext sends a new request, under the session's next number.
+func (s *Session) attemptNext(ctx context.Context, d draft) attempt {
 	since := s.since(ctx)
-	number, result, err := s.wait(ctx, op, nil)
+	number, result, err := s.wait(ctx, d, nil)
 	return attempt{id: s.ownID(number, since), result: result, err: err}
 }
 
@@ -126,7 +113,7 @@ func (s *Session) rejoin(ctx context.Context, op []byte, lost attempt) (Result, 
 		if err := s.catchUp(ctx, expiries); err != nil {
 			return attempt{err: err}
 		}
-		return s.attemptNext(ctx, op)
+		return s.attemptNext(ctx, draft{op: op})
 	})
 
 	if errors.Is(err, ErrExpired) {

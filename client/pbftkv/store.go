@@ -204,7 +204,7 @@ func (s *Store) readList(ctx context.Context, prefix string, values bool) ([]Ent
 	list.Page = func(ctx context.Context, after string, _ int) ([]Entry, bool, error) {
 		return s.Page(ctx, prefix, PageOptions{After: after, Values: values})
 	}
-	if app != "" { // A proxy names the application only if it is a program.
+	if app != "" { // A client that a program has wrapped says nothing.
 		list.Source = ownClient(s.client).MirrorSource()
 	}
 

@@ -153,7 +153,7 @@ func TestOnlyTheWritesThatWereReadBeforeALapseAreServed(t *testing.T) {
 		both := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 		unary, err := alice.conn.NewStream(t.Context(), both, pbftv1.ClientService_Submit_FullMethodName)
 		check(t, err)
-		session, err := alice.conn.NewStream(t.Context(), both, pbftv1.ClientService_Session_FullMethodName)
+		feed, err := alice.conn.NewStream(t.Context(), both, pbftv1.FollowService_Follow_FullMethodName)
 		check(t, err)
 		time.Sleep(time.Millisecond)
 
@@ -171,7 +171,7 @@ func TestOnlyTheWritesThatWereReadBeforeALapseAreServed(t *testing.T) {
 		_, _ = io.WriteString(withheld, `{"data":"withheld"}`) // The response shows any failure.
 		check(t, withheld.Close())
 
-		for i, stream := range []grpc.ClientStream{unary, session} {
+		for i, stream := range []grpc.ClientStream{unary, feed} {
 			_ = stream.SendMsg(&pbftv1.SubmitRequest{Op: []byte("withheld")}) // The status comes with the response.
 			check(t, stream.CloseSend())
 			for err = nil; err == nil; {

@@ -17,9 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // allowReplies is the setting that lets replies reach the tests.
@@ -66,23 +64,6 @@ func (m mark) refusals(t *testing.T, addr, url string) map[string]bool {
 	_, err = pbftv1.NewClientServiceClient(conn).Submit(ctx, &pbftv1.SubmitRequest{Op: []byte("a"), ReplyUrl: url})
 	refused["gRPC"] = status.Code(err) == codes.PermissionDenied && strings.Contains(err.Error(), "not allowed")
 
-	session, err := pbftv1.NewClientServiceClient(conn).Session(ctx, grpc.ForceCodecV2(wire.Codec()))
-	check(t, err)
-	write := request.Request{Number: 1, Kind: request.KindOperation, ClientTime: request.NoClientTime}
-	write.ReplyURL = []byte(url)
-	out := wire.SessionRequest{
-		Opens:  []wire.Open{{Handle: 1, Client: "8", Session: 1}},
-		Groups: []wire.Group{{Handle: 1, Requests: []request.Request{write}}},
-	}
-	check(t, session.SendMsg(&wire.Raw{Data: out.Append(nil)}))
-
-	var in wire.SessionResponse
-	for len(in.Refusals)+len(in.Singles)+len(in.Blocks) == 0 {
-		var raw wire.Raw
-		check(t, session.RecvMsg(&raw))
-		check(t, in.Parse(raw.Data))
-	}
-	refused["session"] = len(in.Refusals) > 0 && strings.Contains(in.Refusals[0].Message, "not allowed")
 	return refused
 }
 

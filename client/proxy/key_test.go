@@ -29,6 +29,7 @@ type rekeyed struct {
 	*running
 	t    *testing.T
 	file string
+	way  testport.Route // way leads from the proxy to the replicas.
 }
 
 func readKey(file string) (keys.Signer, error) {
@@ -69,10 +70,11 @@ func withSuccession(t *testing.T, before func(p *rekeyed), test func(*testing.T,
 		before(p)
 
 		options := pbftclient.FromConfig(c.Config)
+		p.way = testport.NewRoute(t, options.Replicas...)
+		options.Replicas = p.way.Addrs()
 		options.Signer = key
 		options.ClientID = "web"
-		options.Streams = pbftclient.AllStreams
-		options.Unchecked = true
+		Configure(&options)
 		o.Succession = &door.Succession{File: p.file, Read: readKey, Options: options, Config: c.Config}
 		o.Client, err = pbftclient.New(options)
 		check(t, err)
@@ -213,5 +215,42 @@ func TestAProxyThatStartsAfterTheChangeFindsItsNextKey(t *testing.T) {
 		// A missing right is no reason to wait for another key.
 		p.want(t, "POST", "/request", `{"data":"a"}`, "401", "submit right is missing")
 		p.want(t, "GET", "/readyz", "", "200 OK")
+	})
+}
+
+// writeAndLoseTheKey makes a write that is executed, but whose replies are lost before the cluster takes the proxy's
+// key away in favour of the one in a file.
+func (p *rekeyed) writeAndLoseTheKey(next string) (code int, text string) {
+	p.write("early")
+	testport.Spread(p.t, p.Config.Nodes, 50*time.Millisecond)
+
+	var calling sync.WaitGroup
+	calling.Go(func() { code, text = p.write("pay") })
+	time.Sleep(20 * time.Millisecond)
+	p.way.Each((*testport.Forwarder).Drop)
+
+	time.Sleep(500 * time.Millisecond)
+	p.grant("web", next, usualRights)
+	p.way.Each((*testport.Forwarder).Reset)
+	p.way.Each((*testport.Forwarder).Mend)
+
+	calling.Wait()
+	return code, text
+}
+
+func TestAWriteThatWasExecutedJustBeforeTheChangeIsNotRepeated(t *testing.T) {
+	withSuccession(t, func(*rekeyed) {}, func(t *testing.T, p *rekeyed) {
+		code, text := p.writeAndLoseTheKey(p.file + keys.Next)
+		if n := p.executions()["pay"]; code != http.StatusOK || n != 1 {
+			t.Errorf("the write was executed %d times, and its caller got %d %s", n, code, text)
+		}
+	})
+}
+
+func TestAWriteThatMayHaveBeenExecutedIsNotDeniedWhenTheKeyIsLost(t *testing.T) {
+	withSuccession(t, func(*rekeyed) {}, func(t *testing.T, p *rekeyed) {
+		if code, text := p.writeAndLoseTheKey(p.file + ".elsewhere"); code != http.StatusFailedDependency {
+			t.Errorf("got %d %s, want 424", code, text)
+		}
 	})
 }

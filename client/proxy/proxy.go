@@ -1,10 +1,11 @@
 // Package proxy is an implementation detail that gives programs without keys access to a cluster that requires them. It
-// offers the API of a replica and submits requests with a key of its own. To those programs it looks like a cluster of
-// one replica. Its answers are confirmed by f+1 replicas, but its users must trust the proxy itself unless they ask for
+// is a set of handlers over the Go client, which signs their requests with a key of its own, behind the routes of
+// package api. Its answers are confirmed by f+1 replicas, but its users must trust the proxy itself unless they ask for
 // proofs, so it should belong to their organisation.
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -12,22 +13,25 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/pbft-go/pbft/client/door"
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/api"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/net/ingress"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // Options configure a proxy.
 type Options struct {
-	// Client is the client of the cluster, which holds the proxy's key. It should use pbftclient.AllStreams, without which
-	// the proxy cannot claim a client id, and must be Unchecked, because the gateway judges the results.
+	// Client is the client of the cluster, which holds the proxy's key. Its options must have been passed to Configure.
 	Client *pbftclient.Client
 	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
 	Succession *door.Succession
@@ -51,103 +55,175 @@ type Options struct {
 	StopDelay time.Duration
 }
 
+// Configure sets what a proxy needs in the options of its client, whose ClientID must be the proxy's name.
+func Configure(o *pbftclient.Options) {
+	o.Service = true
+	o.Unchecked = true // Package api judges the results.
+
+	// The callers of POST /request know ids only as numbers.
+	shared := private.Of(o)
+	shared.IDSuffix = "/" + request.ProxyStem(o.ClientID)
+	shared.MaxIDs = request.MaxAutomaticIDs
+	private.Set(o, shared)
+}
+
+// methods lists what a proxy serves.
+var methods = []string{
+	pbftv1.CompatService_Order_FullMethodName,
+	pbftv1.CompatService_RequestViewChange_FullMethodName,
+	pbftv1.ClientService_Submit_FullMethodName,
+	pbftv1.ClientService_GetClientInfo_FullMethodName,
+	pbftv1.ClientService_GetOutcome_FullMethodName,
+	pbftv1.ClusterService_SubmitGroup_FullMethodName,
+	pbftv1.ClusterService_Prove_FullMethodName,
+	pbftv1.ClusterService_ReadText_FullMethodName,
+	pbftv1.ClusterService_ListEntries_FullMethodName,
+	pbftv1.ClusterService_Mirror_FullMethodName,
+	pbftv1.ClusterService_KeyHistory_FullMethodName,
+	pbftv1.ReadService_Read_FullMethodName,
+	pbftv1.ReceiptService_GetReceipt_FullMethodName,
+	pbftv1.FollowService_Follow_FullMethodName,
+	pbftv1.AdminService_ListLog_FullMethodName,
+}
+
+// proxy holds the handlers, and is the backend of its port.
+type proxy struct {
+	api.Queries
+	pbftv1.UnimplementedCompatServiceServer
+	pbftv1.UnimplementedClientServiceServer
+	pbftv1.UnimplementedAdminServiceServer
+	pbftv1.UnimplementedReceiptServiceServer
+
+	o     Options
+	began time.Time
+	// stem is the start of the proxy's automatic client ids. On its own, it stands for the shared id.
+	stem string
+
+	door      *door.Door
+	port      *api.Server
+	key       *door.Keeper
+	dismisser *ingress.Dismisser
+	disks     *door.DiskWatch
+
+	calls    context.Context     //nolint:containedctx // it ends when a stopping proxy gives up its writes
+	memory   *semaphore.Weighted // memory enforces maxWriteBytes.
+	accepted atomic.Int64        // accepted counts the writes in progress for which no call waits.
+	running  sync.WaitGroup
+
+	reached     atomic.Int64          // reached is how long after began reachable last succeeded.
+	complaining atomic.Bool           // complaining is set while a complaint is being passed on.
+	view        atomic.Uint64         // view is the cluster's view as of the latest answer.
+	ordering    atomic.Pointer[error] // ordering is the result of the latest check of the cluster.
+	warnings    rate.Sometimes        // warnings limits the log lines about refused requests.
+}
+
 // Serve runs a proxy on ln until ctx ends, and then finishes the requests that it has accepted.
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 
-	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
-	d.stem = request.ProxyStem(o.Name)
-	d.key = door.NewKeeper(o.Client, o.Name, o.Succession, o.Logger)
-	d.dismisser = ingress.NewDismisser(o.Logger)
-	d.disks = door.NewDiskWatch(life)
-	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
-	options.WebOrigins = o.Origins
+	d := &proxy{
+		o: o, began: time.Now(), stem: request.ProxyStem(o.Name), memory: semaphore.NewWeighted(maxWriteBytes),
+		key: door.NewKeeper(o.Client, o.Name, o.Succession, o.Logger), dismisser: ingress.NewDismisser(o.Logger),
+		warnings: rate.Sometimes{Interval: door.WarnInterval},
+	}
+
 	monitor := door.NewMonitor(d.key.Client, d.Ready, o.Logger)
-	options.Metrics = monitor
 	if o.Users != nil {
 		_ = o.Users.Bind(ctx, o.Config.ClusterID, nil, o.Logger) // This proxy issues no tokens, so no key can fail to sign.
 		monitor.Include(o.Users)
 	}
-	d.Door = door.New(door.Options{
+	d.door = door.New(door.Options{
 		Ports: []door.Port{{Listener: ln, TLS: o.TLS}}, Probes: o.Probes, Origins: o.Origins, Users: o.Users,
 		AccessLog: o.AccessLog, IsProbe: isProbe, IsStream: isStream, ReadsProxyLine: true, StopDelay: o.StopDelay,
 		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
 	})
-	d.warnings.Interval = door.WarnInterval
-	server, err := gateway.New(options, d)
-	if err != nil {
+	if err := d.openPort(ln.Addr(), monitor); err != nil {
 		return err
 	}
-	d.server = server
+	d.calls = d.port.Stopping()
+	d.disks = door.NewDiskWatch(d.calls)
 
-	d.orders.Go(func() { d.key.Run(life, monitor) })
-	d.orders.Go(func() { d.watchOrdering(life) })
-	d.orders.Go(func() { d.disks.Run(d.key, o.Logger) })
-	d.orders.Go(func() { d.dismisser.Run(life, door.ContactCheck(d.key, o.Config)) })
+	d.running.Go(func() { d.key.Run(life, monitor) })
+	d.running.Go(func() { d.watchOrdering(life) })
+	d.running.Go(func() { d.disks.Run(d.key, o.Logger) })
+	d.running.Go(func() { d.dismisser.Run(life, door.ContactCheck(d.key, o.Config)) })
 	// Even without callers, the proxy must know when an outage began.
-	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
+	d.running.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
 
-	err = d.Serve(ctx, door.Proxy{Servers: d.servers, Probes: d.probeHandler(monitor), Leave: d.leave, Finish: d.finish})
+	err := d.door.Serve(ctx, door.Proxy{
+		Servers: d.port.Servers(func() {}), Probes: d.probeHandler(monitor), Leave: d.leave, Finish: d.finish,
+	})
 	end()
-	d.orders.Wait()
+	d.running.Wait()
 	return err
 }
 
-// Attach is called by the gateway, with the servers that the door is to run.
-func (d *proxy) Attach(s ingress.Servers) { d.servers = s }
+// openPort creates the servers behind the door, and registers the handlers.
+func (d *proxy) openPort(addr net.Addr, monitor *door.Monitor) (err error) {
+	o := api.Options{
+		Logger: d.o.Logger, Version: d.o.Version, Methods: methods, Unserved: d.unserved,
+		About:  "This is a proxy (pbft serve) for a Byzantine-fault-tolerant replication service.",
+		Access: "Callers need no key, because the proxy signs their requests with its own.",
+		Door:   d.door, Dismisser: d.dismisser, WebOrigins: d.o.Origins, Metrics: []prometheus.Collector{monitor},
+	}
+	if d.o.Users != nil {
+		o.Access += ` They need a password: use "curl -u NAME:PASSWORD", or "authorization: Bearer NAME:PASSWORD".`
+	}
+	if d.port, err = api.New(o, d); err != nil {
+		return err
+	}
+
+	// The replicas' names are left out, because another organisation could point its own at this machine.
+	host := "localhost"
+	if a, ok := addr.(*net.TCPAddr); ok {
+		host = a.IP.String()
+	}
+	d.port.SetHosts(d.o.Config, host)
+
+	d.Queries = d.port.Queries()
+	return d.port.Register(d)
+}
+
+// Config implements api.Backend.
+func (d *proxy) Config() *config.Config { return d.o.Config }
+
+// Application implements api.Backend. It prefers the cluster's word, because a client's file need not name it.
+func (d *proxy) Application() string {
+	return cmp.Or(private.Of(d.key.Client()).KnownApplication(), d.o.Config.StateMachine)
+}
+
+// RulesVersion implements api.Backend. It ignores the proxy's configuration, which does not follow the cluster's.
+func (d *proxy) RulesVersion() uint64 {
+	version, _ := private.Of(d.key.Client()).Rules()
+	return version
+}
+
+// View implements api.Backend.
+func (d *proxy) View() uint64 { return d.view.Load() }
 
 func (d *proxy) leave() (hasCallers bool) {
-	d.server.Changed()
+	d.port.Changed()
 	return true
 }
 
+// finish gives the writes as long as it can, because nobody else would finish them.
 func (d *proxy) finish() error {
-	ctx, cancel := context.WithTimeout(d.ctx, door.StopTimeout)
+	// The writes are given up early enough for their errors to reach the callers. Such an error holds the identity with
+	// which a write can be retried.
+	const lastAnswerTime, interval = 2 * time.Second, 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(context.Background(), door.StopTimeout)
 	defer cancel()
-	return d.server.Stop(ctx)
-}
+	giveUp := time.AfterFunc(door.StopTimeout-lastAnswerTime, d.port.EndCalls)
+	defer giveUp.Stop()
 
-// alone returns the configuration of a cluster whose only replica is the proxy.
-func alone(c *config.Config, addr net.Addr) *config.Config {
-	one := *c
-	one.ClientAuth = config.NoAuth
-	one.Admins = nil
-	one.ReplyPolicy = config.ReplyListed // The gateway would take this for a local cluster without keys.
-	node := config.Node{Host: "localhost"}
-	if a, ok := addr.(*net.TCPAddr); ok {
-		node = config.Node{Host: a.IP.String(), Port: a.Port}
+	defer d.port.Close()
+	err := d.port.Shutdown(ctx)
+
+	// No call waits for an accepted write, or for its reply.
+	busy := func() bool { return (d.accepted.Load() > 0 && d.reachable() == nil) || !d.port.HasPosted() }
+	for busy() && wait.Sleep(d.calls, interval) {
+		continue
 	}
-	one.Nodes = []config.Node{node}
-	return &one
-}
-
-var _ gateway.StandIn = (*proxy)(nil)
-
-// proxy is the gateway's backend.
-type proxy struct {
-	*door.Door
-	servers ingress.Servers // servers are the gateway's.
-
-	o      Options
-	ctx    context.Context //nolint:containedctx // what is ordered outlives the call that asked for it
-	server *gateway.Server
-	places chan struct{}
-	bytes  atomic.Int64 // bytes is the memory of the groups in progress.
-	orders sync.WaitGroup
-	began  time.Time
-
-	// stem is the start of the proxy's automatic client ids. On its own, it stands for the shared id.
-	stem string
-
-	key       *door.Keeper
-	dismisser *ingress.Dismisser
-	disks     *door.DiskWatch
-
-	accepted    atomic.Int64  // accepted is how long after began reachable last succeeded.
-	complaining atomic.Bool   // complaining is set while a complaint is being passed on.
-	view        atomic.Uint64 // view is the cluster's view as of the latest answer.
-
-	ordering atomic.Pointer[error] // ordering is the result of the latest check of the cluster.
-	warnings rate.Sometimes        // warnings limits the log lines about refused requests.
+	return err
 }

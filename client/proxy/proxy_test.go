@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/client/door"
+	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -21,7 +22,8 @@ import (
 
 // serve starts a proxy, and returns a function that submits a request to it.
 func serve(t *testing.T, c *replicatest.Cluster) (submit func() error) {
-	o := Options{Client: c.Client("proxy"), Name: "proxy", Config: c.Config, Logger: slog.New(slog.DiscardHandler)}
+	o := Options{Name: "proxy", Config: c.Config, Logger: slog.New(slog.DiscardHandler)}
+	o.Client = connect(t, pbftclient.FromConfig(c.Config), o.Name)
 	ln, ended := testport.Listen(t), make(chan error)
 	conn, err := grpc.NewClient("passthrough:///"+ln.Addr().String(), grpc.WithContextDialer(testport.Dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -77,18 +79,18 @@ func TestTheWaitForTheReplicasEndsWithItsCallerAndIsNotRepeated(t *testing.T) {
 		c := replicatest.Start(t, 1, "")
 		d := &proxy{key: keeperOf(c), began: time.Now()}
 		time.Sleep(connectTime)
-		d.AwaitReplicas(t.Context())
+		d.awaitReplicas(t.Context())
 		c.Stop()
 		time.Sleep(10 * time.Millisecond)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		if d.AwaitReplicas(ctx); time.Since(began) != time.Millisecond {
+		if d.awaitReplicas(ctx); time.Since(began) != time.Millisecond {
 			t.Errorf("the wait took %v, want 1ms", time.Since(began))
 		}
-		d.AwaitReplicas(t.Context())
+		d.awaitReplicas(t.Context())
 		began = time.Now()
-		if d.AwaitReplicas(t.Context()); d.Accepts() == nil || time.Since(began) > 0 {
+		if d.awaitReplicas(t.Context()); d.Accepts() == nil || time.Since(began) > 0 {
 			t.Errorf("a later caller got %v after %v, want a refusal at once", d.Accepts(), time.Since(began))
 		}
 	})

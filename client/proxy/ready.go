@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/pbft-go/pbft/client/door"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/net/ingress"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -45,14 +47,9 @@ func (d *proxy) watchOrdering(ctx context.Context) {
 	}
 }
 
-// Dismisser implements gateway.StandIn.
-func (d *proxy) Dismisser() *ingress.Dismisser { return d.dismisser }
-
-// Busy implements gateway.StandIn.
-func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.reachable() == nil }
-
+// Ready implements api.Backend.
 func (d *proxy) Ready() error {
-	if d.Stopping() {
+	if d.door.Stopping() {
 		return door.ErrStopping
 	}
 	if err := private.Of(d.key.Client()).Unusable(); err != nil {
@@ -85,7 +82,7 @@ func (d *proxy) connected() error {
 	return nil
 }
 
-// Accepts implements gateway.Backend. It fails if callers would wait for an answer that cannot come.
+// Accepts implements api.Backend. It fails if callers would wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
 	if err := cmp.Or(d.key.Changing(), d.reachable()); err != nil {
 		return err
@@ -101,15 +98,38 @@ func (d *proxy) reachable() error {
 	}
 	excused := time.Since(d.began) < connectTime || d.key.Problem() != nil
 	if excused || d.key.Client().Connected() >= d.voters().WeakQuorum() {
-		d.accepted.Store(int64(time.Since(d.began)))
+		d.reached.Store(int64(time.Since(d.began)))
 		return nil
 	}
 	return d.connected()
 }
 
-// AwaitReplicas implements gateway.StandIn.
-func (d *proxy) AwaitReplicas(ctx context.Context) {
-	for ctx.Err() == nil && d.reachable() != nil && time.Since(d.began) < time.Duration(d.accepted.Load())+reconnectTime {
+// awaitReplicas waits briefly for connections that have only just been lost, or until ctx ends.
+func (d *proxy) awaitReplicas(ctx context.Context) {
+	for ctx.Err() == nil && d.reachable() != nil && time.Since(d.began) < time.Duration(d.reached.Load())+reconnectTime {
 		wait.Sleep(ctx, reconnectTime/100)
 	}
+}
+
+// isProbe reports whether a request at the main port is a health check.
+func isProbe(r *http.Request) bool {
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	return reads && (r.URL.Path == "/healthz" || r.URL.Path == "/readyz")
+}
+
+// probeHandler serves Options.Probes. It has /livez too, so that the same probes suit both proxies.
+func (d *proxy) probeHandler(monitor *door.Monitor) *http.ServeMux {
+	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", ok)
+	mux.HandleFunc("GET /livez", ok)
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		if err := d.Ready(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		ok(w, r)
+	})
+	mux.Handle("GET /metrics", promhttp.HandlerFor(monitor.Registry(), promhttp.HandlerOpts{}))
+	return mux
 }

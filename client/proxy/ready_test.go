@@ -18,7 +18,7 @@ import (
 func TestTheProxyIsReadyOnlyWhileAQuorumVotes(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartOn(t, t.TempDir(), 4, "durability: disk")
-		d := &proxy{Door: door.New(door.Options{}), key: keeperOf(c)}
+		d := &proxy{door: door.New(door.Options{}), key: keeperOf(c)}
 		if _, err := d.key.Client().Submit(t.Context(), []byte("x")); err != nil {
 			t.Fatal(err)
 		}

@@ -9,13 +9,11 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pbft-go/pbft/client/door"
-	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
@@ -141,25 +139,5 @@ func TestTheLineOfARefusedWriteLeadsToItsReceipt(t *testing.T) {
 
 		_, _ = pbftv1.NewClientServiceClient(r.conn).Submit(t.Context(), &pbftv1.SubmitRequest{Op: []byte(op)})
 		r.wantLine(t, added(), logLine{Call: pbftv1.ClientService_Submit_FullMethodName, Status: "FAILED_PRECONDITION"}, op)
-	})
-}
-
-func TestEachWriteOnAStreamHasALineOfItsOwn(t *testing.T) {
-	withLog(t, false, func(t *testing.T, r *running, added func() []logLine) {
-		client, err := pbftclient.New(pbftclient.Options{Replicas: []string{r.addr}, ClientID: "stream"})
-		check(t, err)
-		defer client.Close()
-		_, err = client.Submit(t.Context(), []byte("first"))
-		check(t, err)
-		added() // The client has also asked for its number.
-
-		for _, op := range []string{"private 1", "private 2"} {
-			_, err = client.Submit(t.Context(), []byte(op))
-			check(t, err)
-
-			// The client may have sent its request twice.
-			lines := slices.CompactFunc(added(), func(a, b logLine) bool { return a.Number == b.Number })
-			r.wantLine(t, lines, logLine{Call: pbftv1.ClientService_Session_FullMethodName, Status: "OK"}, op)
-		}
 	})
 }

@@ -15,8 +15,12 @@ import (
 
 // This file makes the calls to replicas for which the client library has no method.
 
-// Log implements gateway.Backend.
-func (d *proxy) Log(ctx context.Context, from uint64, limit int) (out *pbftv1.ListLogResponse, err error) {
+// ListLog returns executed batches.
+func (d *proxy) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.ListLogResponse, error) {
+	return d.port.AnswerLog(ctx, in, d.log)
+}
+
+func (d *proxy) log(ctx context.Context, from uint64, limit int) (out *pbftv1.ListLogResponse, err error) {
 	err = d.ask(ctx, func(client *pbftclient.Client) error {
 		ctx, view, done, err := private.Of(client).OpenView(ctx)
 		if err != nil {
@@ -54,10 +58,17 @@ func agreedLog(ctx context.Context, v *clusterview.View, from uint64, limit int)
 	return out, err
 }
 
-// Complain implements gateway.Backend. Complaints that arrive while one is being passed on are merged into it.
-func (d *proxy) Complain() {
+// RequestViewChange passes a caller's complaint about the primary on to the replicas.
+func (d *proxy) RequestViewChange(
+	ctx context.Context, in *pbftv1.RequestViewChangeRequest,
+) (*pbftv1.RequestViewChangeResponse, error) {
+	return d.port.AnswerComplaint(ctx, in, d.complain)
+}
+
+// complain merges the complaints that arrive while one is being passed on into that one.
+func (d *proxy) complain() {
 	if d.complaining.CompareAndSwap(false, true) {
-		d.orders.Go(func() {
+		d.running.Go(func() {
 			defer d.complaining.Store(false)
 			d.requestViewChange()
 		})
@@ -67,7 +78,7 @@ func (d *proxy) Complain() {
 // requestViewChange asks all replicas for a view change. As when a replica is asked directly, there is no guarantee
 // that one will happen.
 func (d *proxy) requestViewChange() {
-	ctx, v, done, err := private.Of(d.key.Client()).OpenView(d.ctx)
+	ctx, v, done, err := private.Of(d.key.Client()).OpenView(d.calls)
 	if err != nil {
 		return // The client has been closed.
 	}

@@ -35,8 +35,25 @@ type running struct {
 	stop  func()         // stop tells the proxy to stop, and does not wait.
 }
 
+// connect returns a proxy's client.
+func connect(t *testing.T, o pbftclient.Options, name string) *pbftclient.Client {
+	o.ClientID = name
+	Configure(&o)
+	client, err := pbftclient.New(o)
+	check(t, err)
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
 // routedClient grants the name web, and returns a client for it that can be cut off from the replicas.
 func routedClient(t *testing.T, c *replicatest.Cluster) (*pbftclient.Client, testport.Route) {
+	o := grantWeb(t, c)
+	route := testport.NewRoute(t, o.Replicas...)
+	o.Replicas = route.Addrs()
+	return connect(t, o, "web"), route
+}
+
+func grantWeb(t *testing.T, c *replicatest.Cluster) pbftclient.Options {
 	public, key, _ := ed25519.GenerateKey(nil)
 	grant := pbftclient.Grant{
 		Name: "web", Key: [32]byte(public), IDs: 16, Rights: pbftclient.RightSubmit | pbftclient.RightRead,
@@ -46,18 +63,8 @@ func routedClient(t *testing.T, c *replicatest.Cluster) (*pbftclient.Client, tes
 	}
 
 	o := pbftclient.FromConfig(c.Config)
-	route := testport.NewRoute(t, o.Replicas...)
-	o.Replicas = route.Addrs()
-	o.ClientID = grant.Name
 	o.Key = key
-	o.Streams = pbftclient.AllStreams
-	o.Unchecked = true
-	client, err := pbftclient.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { client.Close() })
-	return client, route
+	return o
 }
 
 func withProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, setUp{}, test) }
@@ -96,7 +103,7 @@ func runProxy(t *testing.T, with setUp, test func(*testing.T, *running)) {
 		case with.connect != nil:
 			with.connect(t, c, &o)
 		default:
-			o.Client = c.Client("web")
+			o.Client = connect(t, grantWeb(t, c), "web")
 		}
 		if with.adjust != nil {
 			with.adjust(t, &o)
@@ -144,23 +151,16 @@ func (r *running) want(t *testing.T, method, path, body string, texts ...string)
 
 func TestAStoppingProxyIsNotReadyButFinishesItsCalls(t *testing.T) {
 	withProxy(t, func(t *testing.T, r *running) {
-		session, err := pbftclient.New(pbftclient.Options{Replicas: []string{r.addr}, ClientID: "stream"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer session.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := session.Submit(ctx, []byte("first")); err != nil {
-			t.Fatal(err)
-		}
+		r.want(t, "POST", "/request", `{"data":"first"}`, "200 OK")
 		if _, err := healthv1.NewHealthClient(r.conn).Watch(ctx, &healthv1.HealthCheckRequest{}); err != nil {
 			t.Fatal(err)
 		}
 
 		testport.Spread(t, r.Config.Nodes, 700*time.Millisecond) // A write now outlasts the first two steps of a stop.
 		var callers sync.WaitGroup
-		defer callers.Wait()
+
 		r.stop()
 		time.Sleep(door.StopDelay / 2)
 
@@ -172,9 +172,7 @@ func TestAStoppingProxyIsNotReadyButFinishesItsCalls(t *testing.T) {
 				t.Errorf("a unary call: %v", err)
 			}
 		})
-		if _, err := session.Submit(ctx, []byte("last")); err != nil {
-			t.Errorf("on a stream: %v", err)
-		}
+		callers.Wait()
 	})
 }
 

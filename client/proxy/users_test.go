@@ -228,8 +228,7 @@ func TestTheStreamsOfARemovedUserEnd(t *testing.T) {
 		ctx := authorised(t.Context(), asApp)
 		feed, err := pbftv1.NewFollowServiceClient(r.conn).Follow(ctx, &pbftv1.FollowRequest{})
 		check(t, err)
-		session, err := pbftv1.NewClientServiceClient(r.conn).Session(ctx)
-		check(t, err)
+
 		reflection, err := reflectionv1.NewServerReflectionClient(r.conn).ServerReflectionInfo(ctx)
 		check(t, err)
 		lines := r.send(t, "GET", "/v1/follow/log", "", "Authorization", asApp)
@@ -240,7 +239,7 @@ func TestTheStreamsOfARemovedUserEnd(t *testing.T) {
 		time.Sleep(time.Second)
 
 		listUsers(t, file, "other")
-		for i, stream := range []grpc.ClientStream{feed, session, reflection} {
+		for i, stream := range []grpc.ClientStream{feed, reflection} {
 			for err = nil; err == nil; {
 				err = stream.RecvMsg(new(emptypb.Empty))
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -103,7 +104,8 @@ func (s *Server) submitShared(ctx context.Context, name string, operation []byte
 	}
 
 	if name == "" {
-		return session.SubmitShared(ctx, operation)
+		shared, err := private.Of(session).SubmitShared(ctx, operation)
+		return pbftclient.Result(shared), err
 	}
 	return session.SubmitOnce(ctx, name, operation)
 }

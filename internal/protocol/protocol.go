@@ -14,6 +14,9 @@ const MaxFollowed = 4 << 20
 // PreviousRelease is the oldest release that is supported beside this one. An older cluster is upgraded through it.
 const PreviousRelease = "0.11"
 
+// PreviousRules is the newest version of the rules that PreviousRelease supports.
+const PreviousRules = 9
+
 // M is the maximum number of distinct fresh digests that a replica accepts for one sequence number (protocol.md
 // section 7.4).
 const M = 2

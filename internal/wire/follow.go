@@ -20,7 +20,7 @@ const MaxPageMessage = 70 << 20
 
 // StreamBytes is the amount of data after which a replica ends a client's stream of pages, so that the client has to
 // ask for more. gRPC would otherwise buffer a whole flow-control window from each replica for a follower that is slow.
-// A proxy knows a client's stream by this limit, so it must not change.
+// A server knows a client's stream by this limit, so it must not change.
 const StreamBytes = 2 << 20
 
 // FollowRequest returns the request for a feed from the given position. If limit is not 0, the stream ends after

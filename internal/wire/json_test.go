@@ -125,8 +125,9 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		header = "header"
 		kinds  = "REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, " +
 			"REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN, REQUEST_KIND_KEYED"
-		unknown = ": unknown field; the valid fields are id, client_url, timestamp, data, session, since, idempotency_key"
-		u64     = "must be a whole number from 0 to 18446744073709551615, got "
+		unknown = ": unknown field; the valid fields are " +
+			"id, client_url, timestamp, data, session, since, idempotency_key, prove"
+		u64 = "must be a whole number from 0 to 18446744073709551615, got "
 	)
 	messages := map[string]func() proto.Message{
 		order:  func() proto.Message { return new(pbftv1.OrderRequest) },

@@ -159,9 +159,15 @@ func TestALongOperationCausesNoViewChange(t *testing.T) {
 			replicatest.Options{Keys: true})
 		testport.Spread(t, c.Config.Nodes, 10*time.Millisecond)
 		light, heavy := c.Client("light"), c.Client("heavy")
+
+		ctx, stop := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer stop()
+
 		for i := range 150 {
 			if i == 100 {
-				heavy.Go(t.Context(), []byte("12s"), func(pbftclient.Result, error) {})
+				wg.Go(func() { _, _ = heavy.Submit(ctx, []byte("12s")) })
 			}
 			if view := must(light.Submit(t.Context(), []byte("0"))).View; view > 0 {
 				t.Fatalf("request %d was answered in view %d", i, view)

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/consensus"
 	"github.com/pbft-go/pbft/server/internal/driver"
 	"github.com/pbft-go/pbft/server/internal/execution"
@@ -105,7 +105,7 @@ func (r *Replica) updateSpace(space storage.Space) {
 		reason := fmt.Sprintf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
 			"but the replica needs %d MiB before it accepts new requests; free some space there, or %s",
 			r.o.Index, r.disk.dir, space.Free>>20, (space.Required+1<<20-1)>>20, remedy)
-		check.low = gateway.LowDisk{Reason: reason}
+		check.low = api.LowDisk{Reason: reason}
 	}
 	r.space.last.Store(check)
 
@@ -127,7 +127,7 @@ func (r *Replica) checkDisks() error {
 		return err
 	}
 	if r.refusesWrites() {
-		return gateway.ErrLowDisks
+		return api.ErrLowDisks
 	}
 	return nil
 }

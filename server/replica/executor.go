@@ -12,11 +12,11 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/consensus"
 	"github.com/pbft-go/pbft/server/internal/cputime"
 	"github.com/pbft-go/pbft/server/internal/driver"
 	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/gateway"
 	"github.com/pbft-go/pbft/server/internal/search"
 )
 

@@ -85,10 +85,10 @@ func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
 	return kept
 }
 
-// Exhibits implements gateway.Replica.
+// Exhibits implements gateway.Member.
 func (b served) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Exhibits(), nil }
 
-// KeepExhibit implements gateway.Replica.
+// KeepExhibit implements gateway.Member.
 func (b served) KeepExhibit(exhibit *pbftv1.Exhibit) error {
 	if !evidence.Conclusive(exhibit, b.disk != nil) {
 		return status.Error(codes.InvalidArgument, "clients cannot submit exhibits about checkpoints, "+

@@ -25,7 +25,7 @@ type arrival struct {
 	refilled atomic.Bool // refilled is set once it has then had all the history that it can fetch.
 }
 
-// Linked implements gateway.Replica.
+// Linked implements gateway.Member.
 func (b served) Linked() error {
 	members := len(b.members())
 	hasSpare := members > b.quorum()

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/protocol/message"
-	"github.com/pbft-go/pbft/server/gateway"
 )
 
 // A replica whose state may be wrong serves nothing that is derived from that state. Only the executor has the state,
@@ -19,7 +19,7 @@ const sealRemedy = "stop all replicas, correct the server, and continue with " +
 // withheld returns why the replica must not serve anything, or nil if it may.
 func (r *Replica) withheld() error {
 	if s, why := r.effectiveStatus(); s == message.Halted {
-		return gateway.Permanent(fmt.Errorf("replica %d has the status %s: %s", r.o.Index, s, why))
+		return api.Permanent(fmt.Errorf("replica %d has the status %s: %s", r.o.Index, s, why))
 	}
 	return nil
 }

@@ -11,11 +11,9 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/message"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/driver"
+	"github.com/pbft-go/pbft/server/internal/gateway"
 )
-
-var _ gateway.Drafter = served{}
 
 var errNotCurrent = errors.New("it is busy, behind, between two epochs or without a vote")
 

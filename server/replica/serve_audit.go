@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/internal/execution"
 )
 
-// Acts implements gateway.Auditor.
+// Acts implements gateway.Member.
 func (b served) Acts(ctx context.Context, after uint64) ([]request.Act, uint64, error) {
 	type answer struct {
 		page  []request.Act

@@ -8,20 +8,21 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/wire"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/consensus"
 	"github.com/pbft-go/pbft/server/internal/driver"
 	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/gateway"
 )
 
 var _ interface {
 	gateway.Backend
-	gateway.Replica
+	gateway.Member
 } = served{}
 
 // served is the replica as the gateway sees it.
@@ -98,7 +99,7 @@ func (r *Replica) ordering() error {
 		}
 		err := fmt.Errorf("replica %d has the status %s: %s", r.o.Index, status, why)
 		if status == message.Learner || status == message.Halted {
-			return gateway.Permanent(err)
+			return api.Permanent(err)
 		}
 		return err
 	}
@@ -355,7 +356,7 @@ func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engi
 // operator needs in order to diagnose a halted replica.
 func inspectExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	done := make(chan T, 1)
-	if !x.askFor(x.Self, gateway.Caller(ctx), 0, func() { done <- f(x.Engine) }) {
+	if !x.askFor(x.Self, api.CallerName(ctx), 0, func() { done <- f(x.Engine) }) {
 		return answer, errStopping
 	}
 	return await(ctx, x.r, done)

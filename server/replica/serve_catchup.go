@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/consensus"
 	"github.com/pbft-go/pbft/server/internal/driver"
 	"github.com/pbft-go/pbft/server/internal/execution"
@@ -37,7 +37,7 @@ func (b served) CatchUp(ctx context.Context) error {
 	for {
 		reached := make(chan bool, 1)
 		read := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
-		read.Owner = gateway.Caller(ctx)
+		read.Owner = api.CallerName(ctx)
 		if !b.exec.askFor(b.o.Index, read.Owner, readCost, func() { b.exec.Read(read) }) {
 			return errors.New("too many queries are waiting")
 		}

@@ -8,10 +8,10 @@ import (
 	"time"
 	"weak"
 
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/execution"
 	"github.com/pbft-go/pbft/server/internal/search"
 )
@@ -144,7 +144,7 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 
 // Select is like Follow for a part of a feed.
 func (b served) Select(ctx context.Context, s feed.Selection, from feed.Position, send func(*feed.Page) error) error {
-	name := gateway.Caller(ctx)
+	name := api.CallerName(ctx)
 	audience := &b.exec.feeds.audience
 	audience.add(name, 1)
 	defer audience.add(name, -1)
@@ -197,7 +197,7 @@ func (b served) page(ctx context.Context, wanted pageName, head uint64, turn tim
 		return &sharedPage{page: page, asked: time.Now(), last: true}, nil
 	}
 
-	p := b.exec.sharePage(gateway.Caller(ctx), wanted, turn)
+	p := b.exec.sharePage(api.CallerName(ctx), wanted, turn)
 	if p == nil {
 		return nil, errStopping
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/gateway"
+	"github.com/pbft-go/pbft/server/internal/gateway"
 )
 
 // An empty answer is never signed. Whoever gathers the signatures could otherwise name a wrong batch, and pass off the

@@ -8,9 +8,9 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/cputime"
 	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/gateway"
 )
 
 const (
@@ -98,7 +98,7 @@ func (b served) scanHistory(
 // weight estimates the number of bytes that a record takes in memory.
 func weight(r *archive.Record) int { return 256 + r.Size() }
 
-// ReadHistory implements gateway.Archive.
+// ReadHistory implements gateway.Member.
 func (b served) ReadHistory(
 	ctx context.Context, caller gateway.HistoryReader, first, last uint64, send func([]byte) error,
 ) error {
@@ -122,7 +122,7 @@ func (b served) ReadHistory(
 	})
 }
 
-// AttestHistory implements gateway.Archive.
+// AttestHistory implements gateway.Member.
 func (b served) AttestHistory(
 	ctx context.Context, caller gateway.HistoryReader, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {

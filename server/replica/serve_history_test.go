@@ -8,10 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/gateway"
 )
 
 // withHistory calls f on a fake clock, with a replica that has executed one batch.
@@ -79,7 +80,7 @@ func TestReadingTheHistoryDoesNotRestWithTheCallersOtherReads(t *testing.T) {
 			b.exec.askFor(0, "neighbour", 0, func() {})
 		})
 		synctest.Wait()
-		ctx, began := gateway.WithCaller(t.Context(), "proxy"), time.Now()
+		ctx, began := api.WithCaller(t.Context(), "proxy"), time.Now()
 		err := b.ReadHistory(ctx, gateway.HistoryReader{Name: "key"}, 1, 1, func([]byte) error { return nil })
 		if waited := time.Since(began); err != nil || waited > 0 {
 			t.Errorf("the call returned %v after %v, want it not to rest with the name's reads", err, waited)

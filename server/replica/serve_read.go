@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/wire"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/consensus"
 	"github.com/pbft-go/pbft/server/internal/cputime"
 	"github.com/pbft-go/pbft/server/internal/driver"
@@ -71,7 +71,7 @@ func bulkLane(owner string) string {
 
 // inBulk returns a context whose queries use the lane for its caller's bulk reads.
 func inBulk(ctx context.Context) context.Context {
-	return gateway.WithCaller(ctx, bulkLane(gateway.Caller(ctx)))
+	return api.WithCaller(ctx, bulkLane(api.CallerName(ctx)))
 }
 
 // resumeRead continues a read whose batch has just been executed. Unless its lane is heavy, the read runs before the

@@ -5,20 +5,18 @@ import (
 	"strconv"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/execution"
 	"github.com/pbft-go/pbft/server/internal/search"
 )
 
 // This file serves the followers of a prefix, for whom the replica skips the batches in which it has been quiet
 // (docs/internals/mirror.md).
-
-var _ gateway.Selector = served{}
 
 // watched returns the prefixes that are watched in a feed that can be filtered.
 func (f *feeds) watched(kind feed.Kind) *search.Watchlist {
@@ -37,7 +35,7 @@ func (b served) Shorten(s feed.Selection) { b.exec.feeds.watched(s.Kind).Restart
 // AwaitEntry implements gateway.Selector.
 func (b served) AwaitEntry(ctx context.Context, s feed.Selection, from feed.Position) {
 	list := b.exec.feeds.watched(s.Kind)
-	list.Watch(request.NameOf(gateway.Caller(ctx)), s.Prefix)
+	list.Watch(request.NameOf(api.CallerName(ctx)), s.Prefix)
 
 	for {
 		var news <-chan struct{}
@@ -78,7 +76,7 @@ func (b served) LastRollback(ctx context.Context) (rules.Rollback, error) {
 
 // PageEnd implements gateway.Selector.
 func (b served) PageEnd(ctx context.Context, s feed.Selection, from feed.Position) (feed.Position, error) {
-	wanted := nameOfPage(gateway.Caller(ctx), s, from)
+	wanted := nameOfPage(api.CallerName(ctx), s, from)
 	return askExecutor(inBulk(ctx), b.exec, func(e *execution.Engine) feed.Position {
 		page, _ := b.exec.longPage(wanted, e.LastExecuted())
 		return page.Next

@@ -9,6 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/protocol/tenancy"
 	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/execution/clienttable"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -19,7 +20,7 @@ const (
 	countBurst = 10 * time.Second
 )
 
-// Spaces implements gateway.SpaceLister.
+// Spaces implements gateway.Member.
 func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
 		out := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}
@@ -94,4 +95,26 @@ func (r *Replica) collectSpaces(ctx context.Context, to scrape) {
 		gauge(to, "pbft_space_used_bytes", "Size of a space's entries, in bytes.", s.GetUsedBytes(), "prefix", s.GetPrefix())
 		gauge(to, "pbft_space_quota_bytes", "Quota of a space, in bytes.", s.GetQuotaBytes(), "prefix", s.GetPrefix())
 	}
+}
+
+// IDsFrom returns up to limit client ids that belong to the same name as first, starting at first. It also returns the
+// version of the rules in force.
+func (b served) IDsFrom(ctx context.Context, first string, limit int) ([]string, uint64, error) {
+	type answer struct {
+		ids     []string
+		version uint64
+	}
+
+	a, err := inspectExecutor(ctx, b.exec, func(e *execution.Engine) answer {
+		version, _ := e.Versions()
+		return answer{ids: e.IDsFrom(first, limit), version: version}
+	})
+	return a.ids, a.version, err
+}
+
+// ServiceIDs returns the ids among which the processes of a name spread out.
+func (b served) ServiceIDs(ctx context.Context, name string) (clienttable.ServiceIDs, error) {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) clienttable.ServiceIDs {
+		return e.ServiceIDs(name)
+	})
 }

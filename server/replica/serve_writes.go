@@ -14,9 +14,9 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/internal/cputime"
 	"github.com/pbft-go/pbft/server/internal/execution"
+	"github.com/pbft-go/pbft/server/internal/gateway"
 )
 
 // This file answers questions about the writes of a key, for which the history has no index (docs/internals/mirror.md).

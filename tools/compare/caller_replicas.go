@@ -50,10 +50,7 @@ func loadMember(dir, name string) (*member, error) {
 
 // connectMember returns a Go client with the given name, whose files are in dir.
 func connectMember(dir, name string) (*pbftclient.Client, error) {
-	return connectWithStreams(dir, name, pbftclient.AutoStreams)
-}
 
-func connectWithStreams(dir, name string, streams pbftclient.Streams) (*pbftclient.Client, error) {
 	m, err := loadMember(dir, name)
 	if err != nil {
 		return nil, err
@@ -62,7 +59,7 @@ func connectWithStreams(dir, name string, streams pbftclient.Streams) (*pbftclie
 	o := pbftclient.FromConfig(m.cluster)
 	o.Key = m.key
 	o.ClientID = m.name
-	o.Streams = streams
+
 	return pbftclient.New(o)
 }
 

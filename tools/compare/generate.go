@@ -38,7 +38,7 @@ func generate(input io.Reader, output io.Writer) error {
 		var o order
 		err := in.Decode(&o)
 		if err == nil && stores[o.connection] == nil {
-			stores[o.connection], err = o.open(context.Background())
+			stores[o.connection], err = o.open()
 		}
 		if err != nil {
 			return err
@@ -129,7 +129,7 @@ type store interface {
 }
 
 // open returns a new client, which stays open until the generator exits.
-func (c connection) open(ctx context.Context) (store, error) {
+func (c connection) open() (store, error) {
 	switch {
 	case c.Proxy != "":
 		return proxyJSON{client: new(load).dialJSON("http://"+c.Proxy, nil)}, nil
@@ -140,12 +140,8 @@ func (c connection) open(ctx context.Context) (store, error) {
 		return goStore{kv: pbftkv.New(client)}, err
 	}
 
-	client, err := connectWithStreams(".", c.ClientID, pbftclient.AllStreams)
-	if err != nil {
-		return nil, err
-	}
-	session, _, err := client.Claim(ctx, c.ClientID+"/")
-	return goStore{kv: pbftkv.New(session)}, err
+	client, err := pbftclient.Open("pbft.yaml", c.ClientID+".pem")
+	return goStore{kv: pbftkv.New(client)}, err
 }
 
 // goStore calls the replicas through the Go client.

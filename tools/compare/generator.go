@@ -35,7 +35,8 @@ type connection struct {
 	Certificate string // Certificate names the file for TLS with etcd.
 	Proxy       string // Proxy, if it is not empty, makes the generator for Go send JSON to that address.
 	ClientID    string // ClientID begins with the name of the key.
-	Service     bool   // Service turns on our library's option of that name. In Go, the process claims a client id.
+	Service     bool   // Service makes the generator for Go open its client as a service does.
+	Ungrouped   bool   // Ungrouped switches off the option service in Python and TypeScript.
 }
 
 // An order tells a generator which calls to make.

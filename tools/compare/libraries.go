@@ -29,13 +29,13 @@ func libraryShapes(in language) []shape {
 			{Name: "1 get", InFlight: 1, Reads: true},
 			{Name: "50 gets", InFlight: 50, Reads: true},
 			{Name: "200 gets", InFlight: 200, Reads: true},
-			{Name: "1 put", InFlight: 1, Service: true},
-			{Name: "50 puts", InFlight: 50, Service: true},
-			{Name: "200 puts", InFlight: 200, Service: true},
-			{Name: "50 ungrouped puts", InFlight: 50},
+			{Name: "1 put", InFlight: 1},
+			{Name: "50 puts", InFlight: 50},
+			{Name: "200 puts", InFlight: 200},
+			{Name: "50 ungrouped puts", InFlight: 50, Ungrouped: true},
 		}
 	}
-	all = append(all, shape{Name: "6 processes with 30 puts each", InFlight: 6 * 30, Connections: 6, Service: true})
+	all = append(all, shape{Name: "6 processes with 30 puts each", InFlight: 6 * 30, Connections: 6})
 
 	for i := range all {
 		all[i].Name = fmt.Sprintf("library for %s, %s", in, all[i].Name)
@@ -104,9 +104,10 @@ func (r *libraryReplicas) measure(ctx context.Context, l *load) (*figures, error
 
 	// Each set-up has a key of its own with the default grant, so that it does not meet the clients of other loads.
 	to := connection{ClientID: strings.ToLower(fmt.Sprint(l.Library, "-", l.Connections))}
-	if l.Service {
-		to.ClientID += "-service"
-		to.Service = true
+	to.Service = l.Library == golang
+	if l.Ungrouped {
+		to.ClientID += "-ungrouped"
+		to.Ungrouped = true
 	}
 	if !r.granted[to.ClientID] {
 		if err := r.Grant(ctx, to.ClientID); err != nil {

@@ -45,8 +45,8 @@
 //
 // The last set, "library", compares our libraries for Python and TypeScript with python-etcd3 and npm's etcd3. It needs
 // Node.js, npm, and Debian's python3-cryptography, python3-etcd3 and python3-yaml. The callers of a process share one
-// client, and in Python each is a thread. Each put to the replicas has a new idempotency key, and their library is set
-// up for a service unless the load is named "ungrouped". Several processes share one key with the default grant, and in
+// client, and in Python each is a thread. Each put to the replicas has a new idempotency key, and their library has its
+// default options unless the load is named "ungrouped". Several processes share one key with the default grant, and in
 // Go each claims a client id. A get counts only if it returns the value of its own key.
 //
 // With --wan, the nodes and the callers are at emulated sites, as in tools/wan, and the result is the table of

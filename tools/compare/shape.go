@@ -46,8 +46,8 @@ type shape struct {
 	// Library, if it is not empty, replaces the Go clients of both systems with their libraries for that language. Each
 	// connection is then a process, and all of them share one key.
 	Library language `json:"library,omitempty"`
-	// Service gives our library the set-up that the manual teaches for a service.
-	Service bool `json:"service,omitempty"`
+	// Ungrouped switches off the option service of our library, which otherwise has its defaults.
+	Ungrouped bool `json:"ungrouped,omitempty"`
 	// Reconnects makes each call with JSON open a new connection, as curl does.
 	Reconnects bool `json:"reconnects,omitempty"`
 	// Settle is added to the replicas' warm-up. A crowd of Go clients needs it to switch to one stream each.

@@ -143,7 +143,6 @@ func (s *sites) startReplicas(ctx context.Context, columns []column) error {
 				return err
 			}
 
-			v.Service = c.language != golang
 			if c.name == curlColumn {
 				v.Proxy = "127.0.0.1:8400"
 				if _, err := startProxy(ctx, s.Cluster, host, v.Proxy); err != nil {

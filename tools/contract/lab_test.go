@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
@@ -69,6 +70,9 @@ func newLab(t *testing.T, m mix, o cluster.Options) *lab {
 	o.Dir = t.TempDir()
 	o.Settings = append(o.Settings, "allow_reply_hosts: [127.0.0.1]")
 	o.StartLimit = patience
+	if m.oddReplicas != "" { // A cluster raises its rules only after the upgrade.
+		o.Settings = append(o.Settings, fmt.Sprint("rules_version: ", protocol.PreviousRules))
+	}
 
 	var err error
 	l.Cluster, err = cluster.New(ctx, o)

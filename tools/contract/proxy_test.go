@@ -4,6 +4,7 @@ package contract
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -162,6 +163,15 @@ func TestTheProxyNeverInvitesASecondWriteAndFinishesWhatItHasAccepted(t *testing
 		hurried.expect(504, "/request", unknown.Request, `"retry":`)
 		hurried.expect(504, "/request", add("keyed", `"idempotency_key":"a"`))
 		hurried.expect(504, "/request", add("numbered", `"id":[7,1]`))
+
+		// A stopping proxy still owes the reply.
+		p.must(p.proxy.Signal(syscall.SIGTERM))
+		p.must(p.Await(p.ctx, func() error {
+			if a := p.to.call(p.ctx, "/healthz", nil); !a.broken {
+				return errors.New("the proxy's port is still open")
+			}
+			return nil
+		}))
 		p.must(primary.Signal(syscall.SIGCONT))
 
 		select {

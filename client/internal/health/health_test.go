@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol"
 )
 
 // fourReplicas examines a healthy cluster, once change has edited the answers. Each replica lists itself as a peer, so
@@ -29,7 +30,7 @@ func fourReplicas(t *testing.T, change func(r []Replica)) *Cluster {
 		x := &Claim{
 			Index: uint32(i), ClusterId: id[:], Status: pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL,
 			View: 5, Primary: 1, LastExecuted: 10, Checkpoint: &pbftv1.CheckpointInfo{N: 8, Digest: []byte{1}},
-			MaxRulesVersion: previousRules,
+			MaxRulesVersion: protocol.PreviousRules,
 		}
 		for peer := range uint32(4) {
 			x.Peers = append(x.Peers, &pbftv1.PeerInfo{Index: peer, Connected: true})

@@ -73,7 +73,7 @@ func mixedVersions(c *Cluster) Problem {
 	skips := false
 	for _, r := range c.Replicas {
 		if x := c.Claim(r.Index); x != nil {
-			skips = skips || x.GetMaxRulesVersion() < previousRules
+			skips = skips || x.GetMaxRulesVersion() < protocol.PreviousRules
 			program, _, _ := strings.Cut(x.GetVersion(), " go1")
 			v := fmt.Sprintf("%.120s (rules %d, application %d)", program, x.GetMaxRulesVersion(), x.GetMaxAppVersion())
 			if running[v] == 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol"
 )
 
 // ownAccount examines n voters, of which only replica 0 has answered, once change has edited its answer.
@@ -24,7 +25,8 @@ func ownAccount(t *testing.T, n int, executed uint64, change func(*Claim)) *Clus
 	}
 
 	x := &Claim{
-		ClusterId: id[:], Status: normal, Replicas: uint32(n), LastExecuted: executed, MaxRulesVersion: previousRules,
+		ClusterId: id[:], Status: normal, Replicas: uint32(n), LastExecuted: executed,
+		MaxRulesVersion: protocol.PreviousRules,
 	}
 	for peer := range uint32(n) { // The replica lists itself, so that the peers can be found by index.
 		x.Peers = append(x.Peers, &pbftv1.PeerInfo{Index: peer, Connected: true, Status: normal, LastExecuted: executed})

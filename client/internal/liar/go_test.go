@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
@@ -128,7 +129,8 @@ var goWrites = []struct {
 		return w.Submit(ctx, []byte(w.op))
 	}},
 	{"SubmitShared", func(ctx context.Context, w written) (pbftclient.Result, error) {
-		return w.SubmitShared(ctx, []byte(w.op))
+		r, err := private.Of(w.Session).SubmitShared(ctx, []byte(w.op))
+		return pbftclient.Result(r), err
 	}},
 	{"SubmitOnce, twice", func(ctx context.Context, w written) (pbftclient.Result, error) {
 		if err := w.check(w.SubmitOnce(ctx, w.op, []byte(w.op))); err != nil {

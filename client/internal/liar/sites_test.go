@@ -14,13 +14,11 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 var released = flag.String("released", "", "sites_released_test.go and truth_test.go, built against the latest release")
-
-// releasedRules is the newest version of the rules that the latest release supports.
-const releasedRules = 9
 
 // siteDelay is the one-way delay between the replicas. It is enough for them to ask for signatures with a write.
 const siteDelay = 15 * time.Millisecond
@@ -40,7 +38,7 @@ func trySites(t *testing.T, release string) {
 
 	sites := func(c *cluster, liarIndex int) {
 		if c.mixed = release != ""; c.mixed {
-			c.config.RulesVersion = releasedRules
+			c.config.RulesVersion = protocol.PreviousRules
 		}
 		c.runReplica = func(i int, cfg *config.Config) func() {
 			peerAddr := testport.Addr(testport.Reserve(c.t))

@@ -8,6 +8,7 @@ package privateapi
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pbft-go/pbft/client/internal/clusterview"
@@ -27,6 +28,11 @@ type Shared struct {
 	// View, if it is not nil, is used by all administrative calls, which then must not run concurrently. The calls update
 	// it, so the command sees whatever they have learned.
 	View *clusterview.View
+
+	// IDSuffix, if it is set, takes the place of "/go-" in the ids that a service claims. MaxIDs, if it is set, limits
+	// the numbers that follow it.
+	IDSuffix string
+	MaxIDs   uint64
 
 	// Linger makes Close wait a moment for late replies, which may be false.
 	Linger bool
@@ -56,8 +62,7 @@ type Client interface {
 	// Locking returns that of the default session.
 	Locking() Locking
 
-	// Application returns the name of the cluster's application, or "" behind a proxy that does not say. It asks at most
-	// once.
+	// Application returns the name of the cluster's application. It asks at most once.
 	Application(ctx context.Context) (string, error)
 
 	// KnownApplication is like Application, but asks nobody, and returns "" if the client has yet to learn the name.
@@ -65,6 +70,20 @@ type Client interface {
 
 	// RecentBatch returns a batch that f+1 replicas have confirmed since the last seal, or 0. It asks nobody.
 	RecentBatch() uint64
+
+	// SubmitAnnounced is like Submit, for a client with Options.Service. It calls announce with the request's id just
+	// before it sends the request, and never moves the operation to another id, because the caller may retry under that
+	// one.
+	SubmitAnnounced(ctx context.Context, op []byte, announce func(RequestID)) (Result, error)
+
+	// SendOnce is like SubmitOnce, but first tries the given id, which may have been sent before with or without the key.
+	// It also has the errors of Send, and ErrNotUnderKey. It does not check the result.
+	SendOnce(ctx context.Context, id RequestID, key string, op []byte) (Result, error)
+
+	// OrderRead orders a request of request.KindRead under an id, or under one of a service's own if that is zero. It
+	// leaves the result for request.ParseReadResult, and does not find out what has become of a number that is used or
+	// closed.
+	OrderRead(ctx context.Context, id RequestID, op []byte) (Result, error)
 
 	// ReadLong is like TryRead, for a read on which the replicas may work until the context ends.
 	ReadLong(ctx context.Context, op []byte) (value []byte, ok bool)
@@ -114,10 +133,13 @@ type Client interface {
 	) (*pbftv1.SubmitGroupResponse, error)
 }
 
+// ErrNotUnderKey means that the id of a call of SendOnce has executed its operation, but that the replicas do not know
+// its idempotency key.
+var ErrNotUnderKey = errors.New("the request has been executed, but not under this idempotency key")
+
 // A Survey is what the replicas know about a client id.
 type Survey struct {
 	Next     uint64 // Next is one more than the highest number that has been executed, or 0.
-	Executed uint64 // Executed is a batch that has been executed.
 	SpareIDs uint64 // SpareIDs is how many more ids the key may use. It is very large if the replicas do not say.
 	ReadOnly bool   // ReadOnly is set if the key may not submit under the id.
 }

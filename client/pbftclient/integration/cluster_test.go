@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -65,7 +66,7 @@ func many(t *testing.T, c *replicatest.Cluster, live []int, clients, each int) {
 		wg.Go(func() {
 			for j := range each {
 				wg.Add(1)
-				s.Go(ctx, fmt.Appendf(nil, "%d/%d", i, j), func(_ pbftclient.Result, err error) {
+				start(ctx, s, fmt.Appendf(nil, "%d/%d", i, j), func(_ pbftclient.Result, err error) {
 					defer wg.Done()
 					if err != nil {
 						t.Errorf("client %d, operation %d: %v", i, j, err)
@@ -230,7 +231,7 @@ func TestCloseEndsCalls(t *testing.T) {
 		k := dial(t, c)
 		s, _ := k.Session("a")
 		got := make(chan error, 1)
-		s.Go(t.Context(), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
+		start(t.Context(), s, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 		_ = k.Close()
 		if err := <-got; !errors.Is(err, pbftclient.ErrClosed) {
 			t.Fatalf("a call that was pending at Close: got %v, want ErrClosed", err)
@@ -239,4 +240,25 @@ func TestCloseEndsCalls(t *testing.T) {
 			t.Fatalf("a call after Close: got %v, want ErrClosed", err)
 		}
 	})
+}
+
+// start orders an operation, and calls done when that has ended.
+func start(ctx context.Context, s *pbftclient.Session, op []byte, done func(pbftclient.Result, error)) {
+	s.Start(ctx, &pbftclient.Call{Op: op, Done: func(call *pbftclient.Call) { done(call.Result, call.Err) }})
+}
+
+// startOn is like start, in a client's default session.
+func startOn(ctx context.Context, k *pbftclient.Client, op []byte, done func(pbftclient.Result, error)) {
+	s, err := k.Session(k.ID())
+	if err != nil {
+		done(pbftclient.Result{}, err)
+		return
+	}
+	start(ctx, s, op, done)
+}
+
+// submitShared orders an operation as the commands do.
+func submitShared(ctx context.Context, s *pbftclient.Session, op []byte) (pbftclient.Result, error) {
+	r, err := private.Of(s).SubmitShared(ctx, op)
+	return pbftclient.Result(r), err
 }

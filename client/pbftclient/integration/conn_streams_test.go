@@ -401,7 +401,7 @@ func TestAClientChoosesItsStreamsByTheLoad(t *testing.T) {
 			var all sync.WaitGroup
 			for range 1000 {
 				all.Add(1)
-				k.Go(deadline(t), []byte("put k v"), func(_ pbftclient.Result, err error) {
+				startOn(deadline(t), k.Client, []byte("put k v"), func(_ pbftclient.Result, err error) {
 					if err != nil {
 						t.Error(err)
 					}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/proxy"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -17,7 +18,8 @@ func TestANewPrimaryMakesAProxyOpenAndFetchNothing(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := &crowd{t: t, Cluster: replicatest.StartSigned(t, 4, "view_change_timeout: 2")}
 		c.fronts = startKeyedFronts(t, c.Cluster)
-		stub := serveProxy(t, c.Cluster, dialKeyedFronts(t, c.Cluster, c.fronts, "admin", pbftclient.AllStreams))
+		client := dialKeyedFronts(t, c.Cluster, c.fronts, "admin", pbftclient.AllStreams, proxy.Configure)
+		stub := serveProxy(t, c.Cluster, client)
 
 		submit := func() {
 			_, err := stub.Submit(deadline(t), &pbftv1.SubmitRequest{Op: []byte("x")})

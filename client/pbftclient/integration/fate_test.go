@@ -99,7 +99,7 @@ func TestProgramsShareAClientID(t *testing.T) {
 			s := session(t, dial(t, c), "cron")
 			wg.Go(func() {
 				for j := range each {
-					if _, err := s.SubmitShared(deadline(t), []byte("the same for all")); err != nil {
+					if _, err := submitShared(deadline(t), s, []byte("the same for all")); err != nil {
 						t.Errorf("program %d, operation %d: %v", i, j, err)
 					}
 				}
@@ -119,7 +119,7 @@ func TestASharedClientIDNeedsAllButFReplicas(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
-		_, err := session(t, c.client(nil), "cron").SubmitShared(ctx, []byte("x"))
+		_, err := submitShared(ctx, session(t, c.client(nil), "cron"), []byte("x"))
 		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "before enough replicas answered") ||
 			!strings.Contains(err.Error(), "3 needed") {
 			t.Errorf("got %v, want ErrNotSent with the explanation that 3 replicas are needed", err)
@@ -147,7 +147,7 @@ func TestReplicasThatLagHideNoUsedNumber(t *testing.T) {
 				}
 			}
 		})
-		if r, err := session(t, c.client(nil), "cron").SubmitShared(deadline(t), []byte("y")); err != nil ||
+		if r, err := submitShared(deadline(t), session(t, c.client(nil), "cron"), []byte("y")); err != nil ||
 			r.Number <= used {
 			t.Errorf("SubmitShared returned number %d, %v; want a number above the one already used", r.Number, err)
 		}
@@ -165,7 +165,7 @@ func TestAClockThatWasAheadLocksNobodyOut(t *testing.T) {
 		if r, err := session(t, dial(t, c), "shop").Submit(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
 			t.Errorf("Submit returned number %d, %v; want a number above the one already used", r.Number, err)
 		}
-		if r, err := session(t, dial(t, c), "shop").SubmitShared(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
+		if r, err := submitShared(deadline(t), session(t, dial(t, c), "shop"), []byte("x")); err != nil || r.Number <= ahead {
 			t.Errorf("SubmitShared returned number %d, %v; want a number above the one already used", r.Number, err)
 		}
 	})
@@ -182,7 +182,7 @@ func TestAnAbandonedRequestIsSentAgain(t *testing.T) {
 		k := c.client(nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		got := make(chan error, 1)
-		k.Go(ctx, []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
+		startOn(ctx, k, []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
 		c.replicas[0].next(deadline(t), hasGroups)
 		cancel()
 		var unknown *pbftclient.UnknownError

@@ -70,7 +70,7 @@ func TestNoAnswerSendsARequestToAll(t *testing.T) {
 		}
 		k := c.client(nil)
 		got := make(chan error, 1)
-		k.Go(deadline(t), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
+		startOn(deadline(t), k, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 		for range 2 {
 			for _, f := range c.replicas {
 				if m := f.next(deadline(t), hasRetry); string(m.Groups[0].Requests[0].Op) != "x" {
@@ -104,7 +104,7 @@ func TestAReplicaThatComesBackGetsWhatIsOutstanding(t *testing.T) {
 		c.connected()
 		got := make(chan error, 2)
 		for range 2 {
-			k.Go(deadline(t), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
+			startOn(deadline(t), k, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 		}
 		c.replicas[0].next(deadline(t), hasGroups)
 		c.replicas[0].stop()
@@ -155,7 +155,7 @@ func TestSessionsAreOpenBeforeTheyAreUsed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.Go(deadline(t), []byte("x"), func(pbftclient.Result, error) {})
+			start(deadline(t), s, []byte("x"), func(pbftclient.Result, error) {})
 		}
 		for _, f := range c.replicas[:2] { // the primary is sent all requests again, and the backup is asked about them
 			f.stop()
@@ -178,7 +178,7 @@ func TestEverythingConnectsAgain(t *testing.T) {
 		f.stop()
 	}
 	got := make(chan error, 1)
-	k.Go(deadline(t), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
+	startOn(deadline(t), k, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 	for _, f := range c.replicas {
 		f.start()
 	}
@@ -278,7 +278,7 @@ func TestOutstandingNumbersStayWithinTheWindow(t *testing.T) {
 		go func() {
 			defer close(started)
 			for range 10 {
-				s.Go(deadline(t), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
+				start(deadline(t), s, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 			}
 		}()
 		c.replicas[1].next(deadline(t), func(m *wire.SessionRequest) bool { // wait for the retry of a full window
@@ -308,7 +308,7 @@ func TestAFullWindowWaitsForItsContext(t *testing.T) {
 		k := c.client(nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		got := make(chan error, 1)
-		k.Go(t.Context(), []byte("first"), func(_ pbftclient.Result, err error) { got <- err })
+		startOn(t.Context(), k, []byte("first"), func(_ pbftclient.Result, err error) { got <- err })
 		c.replicas[1].next(deadline(t), hasRetry)
 		cancel()
 		if _, err := k.Submit(ctx, []byte("second")); !errors.Is(err, pbftclient.ErrNotSent) ||
@@ -465,7 +465,7 @@ func TestRequestsThatEndUnsentLeaveNothingBehind(t *testing.T) {
 		for range 100 {
 			ctx, cancel := context.WithCancel(t.Context())
 			got := make(chan error, 1)
-			s.Go(ctx, []byte("never sent"), func(_ pbftclient.Result, err error) { got <- err })
+			start(ctx, s, []byte("never sent"), func(_ pbftclient.Result, err error) { got <- err })
 			cancel()
 			if err := <-got; !errors.Is(err, context.Canceled) {
 				t.Fatalf("got %v, want context.Canceled", err)

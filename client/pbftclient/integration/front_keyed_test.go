@@ -69,11 +69,15 @@ func check(t *testing.T, err error) {
 // dialKeyedFronts returns an administrator's client that reaches each replica through its front.
 func dialKeyedFronts(
 	t *testing.T, c *replicatest.Cluster, fronts []*keyedFront, id string, streams pbftclient.Streams,
+	adjust ...func(*pbftclient.Options),
 ) *pbftclient.Client {
 	o := pbftclient.FromConfig(c.Config)
 	o.Key = c.Admin
 	o.ClientID = id
 	o.Streams = streams
+	for _, change := range adjust {
+		change(&o)
+	}
 	for i, f := range fronts {
 		o.Replicas[i] = f.addr
 	}

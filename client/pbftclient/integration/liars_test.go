@@ -109,7 +109,7 @@ func TestOneReplicaIsNotMany(t *testing.T) {
 			err error
 		}
 		got := make(chan answer, 1)
-		k.Go(deadline(t), []byte("x"), func(r pbftclient.Result, err error) { got <- answer{r, err} })
+		startOn(deadline(t), k, []byte("x"), func(r pbftclient.Result, err error) { got <- answer{r, err} })
 		<-said
 		<-said
 		c.do(func() { // now the others speak
@@ -139,7 +139,7 @@ func TestAnswersForAnotherSessionDoNotCount(t *testing.T) {
 		k := c.client(nil)
 		ctx, cancel := context.WithCancel(deadline(t))
 		got := make(chan error, 1)
-		k.Go(ctx, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
+		startOn(ctx, k, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 		for range 2 { // wait for two retransmissions, which all replicas answer
 			c.replicas[2].next(ctx, hasRetry)
 		}

@@ -67,8 +67,7 @@ func startGroupingProxy(t *testing.T, c *replicatest.Cluster) (pbftv1.ClientServ
 	o := pbftclient.FromConfig(c.Config)
 	o.Signer = signer
 	o.ClientID = "admin"
-	o.Streams = pbftclient.AllStreams
-	o.Unchecked = true
+	proxy.Configure(&o)
 	client, err := pbftclient.New(o)
 	check(t, err)
 	t.Cleanup(func() { _ = client.Close() })
@@ -163,7 +162,8 @@ func TestProxiesThatUseTheSameNumbersGetTheirOwnResults(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := startCounters(t)
 		fronts := startKeyedFronts(t, c)
-		first := serveProxy(t, c, dialKeyedFronts(t, c, fronts, "admin", pbftclient.AllStreams))
+		client := dialKeyedFronts(t, c, fronts, "admin", pbftclient.AllStreams, proxy.Configure)
+		first := serveProxy(t, c, client)
 		before := writeOwn(t, first, 1)
 
 		for _, f := range fronts {

@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/proxy"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/internal/wire"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -43,7 +42,8 @@ func throughGo(t *testing.T, c *datedCluster) func() {
 }
 
 func throughProxy(t *testing.T, c *datedCluster) func() {
-	stub := serveProxy(t, c.Cluster, c.client)
+	client := dialKeyedFronts(t, c.Cluster, c.fronts, "admin", pbftclient.AllStreams, proxy.Configure)
+	stub := serveProxy(t, c.Cluster, client)
 	return func() {
 		in := &pbftv1.SubmitRequest{Op: []byte("x"), IdempotencyKey: new(rand.Text())}
 		_, err := stub.Submit(deadline(t), in)
@@ -154,25 +154,6 @@ func TestOneReplicaCannotDateAnAttempt(t *testing.T) {
 			if n := private.Of(c.client).RecentBatch(); n != r.N || n >= 1000 {
 				t.Errorf("the client names batch %d after a write in batch %d", n, r.N)
 			}
-		}
-	})
-}
-
-func TestAProxyPassesOnNoBatchThatItHasNotSeen(t *testing.T) {
-	t.Parallel()
-	testport.Simulate(t, func(t *testing.T) {
-		c := startDated(t)
-		throughGo(t, c)()
-		s, err := c.client.Session("admin")
-		check(t, err)
-		number, err := s.NextNumber(deadline(t))
-		check(t, err)
-
-		// The replicas would call this attempt stale now, but execute it once they have reached its batch.
-		header := idempotency.Header{Key: idempotency.DigestOf("a"), Since: 1000}
-		got, _, err := private.Of(s).Attempt(deadline(t), 1, &request.Request{Number: number, Key: header.Bytes()})
-		if err != nil || got.Status != request.StatusOK {
-			t.Errorf("got %+v, %v, want an execution under an earlier batch", got, err)
 		}
 	})
 }

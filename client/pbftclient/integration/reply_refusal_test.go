@@ -137,7 +137,7 @@ func TestARefusalAfterAnExecutionLeavesTheOutcomeUnknown(t *testing.T) {
 				}
 			})
 			got := make(chan error, 1)
-			k.Go(deadline(t), []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
+			startOn(deadline(t), k, []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
 			testport.Until(t, "the request is executed", func() bool { return c.executed() > 0 })
 			for _, f := range c.replicas {
 				if reconnect {
@@ -265,9 +265,9 @@ func TestCloseReportsWhetherARequestWasSent(t *testing.T) {
 		}
 		k := c.client(nil)
 		sent, unsent := make(chan error, 1), make(chan error, 1)
-		k.Go(context.Background(), []byte("first"), func(_ pbftclient.Result, err error) { sent <- err })
+		startOn(context.Background(), k, []byte("first"), func(_ pbftclient.Result, err error) { sent <- err })
 		number := c.replicas[0].next(deadline(t), hasGroups).Groups[0].Requests[0].Number
-		go k.Go(context.Background(), []byte("second"), func(_ pbftclient.Result, err error) { unsent <- err })
+		go startOn(context.Background(), k, []byte("second"), func(_ pbftclient.Result, err error) { unsent <- err })
 		time.Sleep(time.Millisecond) // let the call start waiting for the window
 		_ = k.Close()
 		err := <-sent

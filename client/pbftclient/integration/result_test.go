@@ -27,10 +27,10 @@ func wantRefusal(t *testing.T, call, beginning string, r pbftclient.Result, err 
 	}
 }
 
-// inCallback returns the outcome of Session.Go.
+// inCallback returns the outcome of Session.Start.
 func inCallback(ctx context.Context, s *pbftclient.Session, op []byte) (r pbftclient.Result, err error) {
 	done := make(chan struct{})
-	s.Go(ctx, op, func(got pbftclient.Result, failure error) {
+	start(ctx, s, op, func(got pbftclient.Result, failure error) {
 		r, err = got, failure
 		close(done)
 	})
@@ -47,8 +47,9 @@ func TestEveryCallReturnsARefusalTogetherWithAnError(t *testing.T) {
 
 		for op, result := range map[string]string{"put k": "ERROR put needs a value", "cas k a b": "NOT_FOUND"} {
 			for name, call := range map[string]func(context.Context, []byte) (pbftclient.Result, error){
-				"Submit": s.Submit, "SubmitShared": s.SubmitShared, "SubmitAsAdmin": admin.SubmitAsAdmin,
-				"Go": func(ctx context.Context, op []byte) (pbftclient.Result, error) { return inCallback(ctx, s, op) },
+				"Submit": s.Submit, "SubmitAsAdmin": admin.SubmitAsAdmin,
+				"SubmitShared": func(ctx context.Context, op []byte) (pbftclient.Result, error) { return submitShared(ctx, s, op) },
+				"Start":        func(ctx context.Context, op []byte) (pbftclient.Result, error) { return inCallback(ctx, s, op) },
 			} {
 				r, err := call(ctx, []byte(op))
 				wantRefusal(t, name, result, r, err)

@@ -44,7 +44,7 @@ func flood(t *testing.T, k *pbftclient.Client, count, size int) (wait func()) {
 	copy(op, "put k ") // The store must not refuse it.
 	for range count {
 		wg.Add(1)
-		k.Go(ctx, op, func(_ pbftclient.Result, err error) {
+		startOn(ctx, k, op, func(_ pbftclient.Result, err error) {
 			defer wg.Done()
 			if err != nil {
 				t.Error(err)

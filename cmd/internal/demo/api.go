@@ -114,8 +114,7 @@ func (c *cluster) admitGuest(ctx context.Context) (o pbftclient.Options, err err
 	o = pbftclient.FromConfig(c.config)
 	o.Key = c.guest
 	o.ClientID = guest
-	o.Streams = pbftclient.AllStreams
-	o.Unchecked = true
+
 	return o, nil
 }
 
@@ -141,6 +140,7 @@ func openAPI(ctx context.Context, c *cluster, ln net.Listener, stderr io.Writer)
 	if err != nil {
 		return nil, err
 	}
+	proxy.Configure(&options)
 	client, err := pbftclient.New(options)
 	if err != nil {
 		return nil, err

@@ -73,6 +73,7 @@ func openEtcd(
 	}
 	hint = fmt.Sprintf("etcd's API is at %s:\n\n  %[2]s put colour green\n  %[2]s watch --prefix weather/", url, etcdctl)
 	return func() error {
+		etcdproxy.Configure(&options)
 		client, err := pbftclient.New(options)
 		if err != nil {
 			ln.Close()

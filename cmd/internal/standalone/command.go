@@ -142,8 +142,7 @@ func run(cmd *cobra.Command, names cli.Names, local *command.Local, flags *etcdp
 func serve(ctx context.Context, proxy *etcdproxy.Proxy, dir string) (err error) {
 	o := pbftclient.FromConfig(proxy.Config)
 	o.Logger = proxy.Logger
-	o.Streams = pbftclient.AllStreams
-	o.Unchecked = true
+	etcdproxy.Configure(&o)
 	if proxy.Config.Signed() {
 		if o.Signer, err = proxyKey(ctx, proxy.Config, dir); err != nil {
 			return err

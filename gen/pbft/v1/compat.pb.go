@@ -42,8 +42,12 @@ type OrderRequest struct {
 	Since *uint64 `protobuf:"varint,6,opt,name=since,proto3,oneof" json:"since,omitempty"`
 	// As in SubmitRequest.
 	IdempotencyKey *string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether to add the write's receipt to the response, which "pbft verify" then accepts as it is.
+	// The call waits for the outcome even if there is a client_url. A refusal by the application is
+	// still an error, which has the receipt too over HTTP.
+	Prove         *bool `protobuf:"varint,8,opt,name=prove,proto3,oneof" json:"prove,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OrderRequest) Reset() {
@@ -125,6 +129,13 @@ func (x *OrderRequest) GetIdempotencyKey() string {
 	return ""
 }
 
+func (x *OrderRequest) GetProve() bool {
+	if x != nil && x.Prove != nil {
+		return *x.Prove
+	}
+	return false
+}
+
 // OrderResponse answers POST /request.
 type OrderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -160,8 +171,11 @@ type OrderResponse struct {
 	ResultBeginning *string `protobuf:"bytes,13,opt,name=result_beginning,json=resultBeginning,proto3,oneof" json:"result_beginning,omitempty"`
 	// Those bytes in base64, if they are not text.
 	ResultBeginningBase64 *string `protobuf:"bytes,14,opt,name=result_beginning_base64,json=resultBeginningBase64,proto3,oneof" json:"result_beginning_base64,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The write's receipt, if prove was set. A late repeat has none if the history no longer holds
+	// the first execution.
+	Receipt       *Receipt `protobuf:"bytes,15,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OrderResponse) Reset() {
@@ -290,6 +304,13 @@ func (x *OrderResponse) GetResultBeginningBase64() string {
 		return *x.ResultBeginningBase64
 	}
 	return ""
+}
+
+func (x *OrderResponse) GetReceipt() *Receipt {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
 }
 
 // RequestViewChangeRequest is the body of POST /view_change_request.
@@ -654,7 +675,7 @@ var File_pbft_v1_compat_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/compat.proto\x12\apbft.v1\"\xb6\x02\n" +
+	"\x14pbft/v1/compat.proto\x12\apbft.v1\x1a\x15pbft/v1/receipt.proto\"\xdb\x02\n" +
 	"\fOrderRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x03(\x04R\x02id\x12\"\n" +
 	"\n" +
@@ -663,7 +684,8 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x04data\x18\x04 \x01(\tH\x02R\x04data\x88\x01\x01\x12\x1d\n" +
 	"\asession\x18\x05 \x01(\x04H\x03R\asession\x88\x01\x01\x12\x19\n" +
 	"\x05since\x18\x06 \x01(\x04H\x04R\x05since\x88\x01\x01\x12,\n" +
-	"\x0fidempotency_key\x18\a \x01(\tH\x05R\x0eidempotencyKey\x88\x01\x01B\r\n" +
+	"\x0fidempotency_key\x18\a \x01(\tH\x05R\x0eidempotencyKey\x88\x01\x01\x12\x19\n" +
+	"\x05prove\x18\b \x01(\bH\x06R\x05prove\x88\x01\x01B\r\n" +
 	"\v_client_urlB\f\n" +
 	"\n" +
 	"_timestampB\a\n" +
@@ -671,7 +693,8 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\n" +
 	"\b_sessionB\b\n" +
 	"\x06_sinceB\x12\n" +
-	"\x10_idempotency_key\"\x8a\x05\n" +
+	"\x10_idempotency_keyB\b\n" +
+	"\x06_prove\"\xb6\x05\n" +
 	"\rOrderResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x03(\x04R\x02id\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x19\n" +
@@ -688,7 +711,8 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\awarning\x18\f \x01(\tH\tR\awarning\x88\x01\x01\x12.\n" +
 	"\x10result_beginning\x18\r \x01(\tH\n" +
 	"R\x0fresultBeginning\x88\x01\x01\x12;\n" +
-	"\x17result_beginning_base64\x18\x0e \x01(\tH\vR\x15resultBeginningBase64\x88\x01\x01B\b\n" +
+	"\x17result_beginning_base64\x18\x0e \x01(\tH\vR\x15resultBeginningBase64\x88\x01\x01\x12*\n" +
+	"\areceipt\x18\x0f \x01(\v2\x10.pbft.v1.ReceiptR\areceiptB\b\n" +
 	"\x06_indexB\x06\n" +
 	"\x04_seqB\a\n" +
 	"\x05_viewB\t\n" +
@@ -767,20 +791,22 @@ var file_pbft_v1_compat_proto_goTypes = []any{
 	(*Proposal)(nil),                  // 4: pbft.v1.Proposal
 	(*ReplyRequest)(nil),              // 5: pbft.v1.ReplyRequest
 	(*ReplyResponse)(nil),             // 6: pbft.v1.ReplyResponse
+	(*Receipt)(nil),                   // 7: pbft.v1.Receipt
 }
 var file_pbft_v1_compat_proto_depIdxs = []int32{
-	4, // 0: pbft.v1.ReplyRequest.proposal:type_name -> pbft.v1.Proposal
-	0, // 1: pbft.v1.CompatService.Order:input_type -> pbft.v1.OrderRequest
-	2, // 2: pbft.v1.CompatService.RequestViewChange:input_type -> pbft.v1.RequestViewChangeRequest
-	5, // 3: pbft.v1.ReplyService.Reply:input_type -> pbft.v1.ReplyRequest
-	1, // 4: pbft.v1.CompatService.Order:output_type -> pbft.v1.OrderResponse
-	3, // 5: pbft.v1.CompatService.RequestViewChange:output_type -> pbft.v1.RequestViewChangeResponse
-	6, // 6: pbft.v1.ReplyService.Reply:output_type -> pbft.v1.ReplyResponse
-	4, // [4:7] is the sub-list for method output_type
-	1, // [1:4] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	7, // 0: pbft.v1.OrderResponse.receipt:type_name -> pbft.v1.Receipt
+	4, // 1: pbft.v1.ReplyRequest.proposal:type_name -> pbft.v1.Proposal
+	0, // 2: pbft.v1.CompatService.Order:input_type -> pbft.v1.OrderRequest
+	2, // 3: pbft.v1.CompatService.RequestViewChange:input_type -> pbft.v1.RequestViewChangeRequest
+	5, // 4: pbft.v1.ReplyService.Reply:input_type -> pbft.v1.ReplyRequest
+	1, // 5: pbft.v1.CompatService.Order:output_type -> pbft.v1.OrderResponse
+	3, // 6: pbft.v1.CompatService.RequestViewChange:output_type -> pbft.v1.RequestViewChangeResponse
+	6, // 7: pbft.v1.ReplyService.Reply:output_type -> pbft.v1.ReplyResponse
+	5, // [5:8] is the sub-list for method output_type
+	2, // [2:5] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_compat_proto_init() }
@@ -788,6 +814,7 @@ func file_pbft_v1_compat_proto_init() {
 	if File_pbft_v1_compat_proto != nil {
 		return
 	}
+	file_pbft_v1_receipt_proto_init()
 	file_pbft_v1_compat_proto_msgTypes[0].OneofWrappers = []any{}
 	file_pbft_v1_compat_proto_msgTypes[1].OneofWrappers = []any{}
 	file_pbft_v1_compat_proto_msgTypes[4].OneofWrappers = []any{}

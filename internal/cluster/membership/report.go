@@ -218,11 +218,6 @@ func (r *report) denied() bool {
 	return code == codes.Unauthenticated || code == codes.PermissionDenied
 }
 
-// unchanging reports whether the endpoint is a proxy, whose clients need not follow changes of the members.
-func (r *report) unchanging() bool {
-	return status.Code(r.err) == codes.Unimplemented && !errors.Is(r.err, ErrTooOld)
-}
-
 // HasOtherKey reports whether a call failed in the TLS handshake, which may mean that the endpoint has an unexpected
 // key.
 func HasOtherKey(err error) bool {

@@ -31,7 +31,7 @@ func (s *search) count(holds func(*report) bool) int { return s.where(holds).Len
 
 // answered reports whether r is an answer from a replica of this cluster.
 func (c *Cluster) answered(r *report) bool {
-	return (r.present != nil && (c.unnamed || r.id == c.anchor.Cluster)) || r.unchanging()
+	return r.present != nil && (c.unnamed || r.id == c.anchor.Cluster)
 }
 
 // agreed returns the cluster, updated with what enough voters report without a proof: f+1 for the cluster id,
@@ -92,9 +92,7 @@ func (c *Cluster) established() bool { return c.vouched || len(c.chain) > 0 }
 
 // confirms reports whether a replica agrees with the party's keys and voters, and knows no later epoch.
 func (c *Cluster) confirms(r *report) bool {
-	if r.unchanging() {
-		return c.settings == nil
-	}
+
 	return c.established() && r.present != nil && r.present.epoch <= c.Epoch() && r.present.sameMembers(c.anchor)
 }
 
@@ -156,8 +154,7 @@ func (s *search) objection(src *source) string {
 		return "it has not answered"
 	case len(src.Addrs) == 0:
 		return "the cluster has recorded no address for it"
-	case r.unchanging():
-		return ""
+
 	case r.err != nil:
 		return Describe(r.err)
 	case !c.unnamed && r.id != c.anchor.Cluster:

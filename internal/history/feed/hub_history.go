@@ -91,7 +91,7 @@ func (f *follower) nextAfter(ctx context.Context, from Cursor) (Page, error) {
 		return Page{}, err
 	}
 
-	// If the source is a proxy, its streams outlive a seal, and another era may be the only sign of it.
+	// Another era may be the first sign of a seal.
 	if page.Resume().Stamped() && page.Stamp.Era != from.Stamp.Era {
 		standing, err := f.hub.Locate(ctx, from)
 		if err != nil {

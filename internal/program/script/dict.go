@@ -2,7 +2,6 @@ package script
 
 import (
 	"iter"
-	"slices"
 )
 
 // maxUnindexed is the number of entries up to which a search is quicker than building a map. It affects no price.
@@ -56,15 +55,6 @@ func (t *Thread) checkKey(key Value) {
 	default:
 		panic(failf("%s cannot be the key of a dict; use a string, an int or a tuple of them", aType(key)))
 	}
-}
-
-// Dict returns a new dict, and pays for it. The arguments are keys and values in turn.
-func (t *Thread) Dict(keysAndValues ...Value) Value {
-	d := t.newDict()
-	for pair := range slices.Chunk(keysAndValues, 2) {
-		d.set(t, pair[0], pair[1])
-	}
-	return d
 }
 
 func (t *Thread) newDict() *dict {

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/big"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -211,4 +212,13 @@ def main(op):
 			b.Fatal(err)
 		}
 	}
+}
+
+// Dict returns a new dict, and pays for it. The arguments are keys and values in turn.
+func (t *Thread) Dict(keysAndValues ...Value) Value {
+	d := t.newDict()
+	for pair := range slices.Chunk(keysAndValues, 2) {
+		d.set(t, pair[0], pair[1])
+	}
+	return d
 }

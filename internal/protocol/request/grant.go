@@ -28,7 +28,8 @@ const (
 	// NarrowRights are the parts of RightRead that can be granted alone from version 3 of the rules on.
 	NarrowRights = RightQuery | RightEvents | RightHistory | RightMetrics | RightBackup
 
-	allRights = RightSubmit | RightRead | RightAdmin | NarrowRights
+	// AnyRight holds all rights. A check for it accepts whoever has one.
+	AnyRight = RightSubmit | RightRead | RightAdmin | NarrowRights
 )
 
 var rightNames = []string{"submit", "read", "admin", "query", "events", "history", "metrics", "backup"}
@@ -188,7 +189,7 @@ func ParseGrant(op []byte) (g Grant, err error) {
 	case kind == opRevoke:
 		return g, nil
 	case g.Rights == 0:
-		return g, fmt.Errorf("grant to %q: the rights %d are not a combination of %s", g.Name, g.Rights, allRights)
+		return g, fmt.Errorf("grant to %q: the rights %d are not a combination of %s", g.Name, g.Rights, AnyRight)
 	case g.IDs < 1 || g.IDs > MaxIDs:
 		return g, fmt.Errorf("grant to %q: cannot grant %d client ids: the number must be between 1 and %d",
 			g.Name, g.IDs, MaxIDs)

@@ -10,8 +10,8 @@ import (
 // nothing of this order.
 var folders = []string{
 	"examples", "cmd", "client", "server", "config",
-	"internal/cli", "internal/etcd", "internal/program", "internal/history internal/wire", "internal/cluster",
-	"internal/protocol", "internal/net", "internal/base",
+	"internal/cli internal/api", "internal/etcd", "internal/program", "internal/history internal/wire",
+	"internal/cluster", "internal/protocol", "internal/net", "internal/base",
 	"crypto", "docs", "gen",
 }
 

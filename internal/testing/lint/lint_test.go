@@ -174,7 +174,7 @@ func production(sources []source, dir string) []source {
 // fileMaps lists, for each large package, the file whose comment tells a reader which file holds which subject.
 var fileMaps = []string{
 	"client/pbftclient/client.go", "server/internal/consensus/doc.go", "server/internal/execution/doc.go",
-	"server/gateway/doc.go", "server/replica/replica.go",
+	"server/internal/gateway/doc.go", "server/replica/replica.go",
 }
 
 func TestEveryFileIsInTheMapOfItsPackage(t *testing.T) {

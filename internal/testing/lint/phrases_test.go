@@ -16,7 +16,7 @@ import (
 // message does no harm.
 var editors = map[string]string{
 	"client/pbftclient.isComparison":             "it finds lines that its own file has made from the same constant",
-	"server/gateway.adviseRetry":                 "it replaces advice that its package has made from the same constant",
+	"internal/api.adviseRetry":                   "it replaces advice that its package has made from the same constant",
 	"server/command.open":                        "its note is needed exactly if the message mentions data_dir",
 	"internal/program/script.reword":             parserWords,
 	"internal/program/script.explainSyntaxError": parserWords,

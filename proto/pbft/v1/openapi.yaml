@@ -6,6 +6,6 @@ openapiOptions:
         info:
           title: "pbft"
           version: "v1"
-          description: "The JSON interface of a replica of a Byzantine-fault-tolerant state machine."
+          description: "The JSON interface of a Byzantine-fault-tolerant state machine."
           license:
             name: "Apache-2.0"

@@ -47,10 +47,10 @@ var doorMutations = []mutation{
 	{id: "o12", what: "deleting an import's users opens its data", pkg: flagsPackage, scenario: "TestImportedDataKeepsNeedingAPassword", says: "for the imported store", patches: []patch{
 		{accessFile, "c.HadPasswords || ", ""},
 	}},
-	{id: "o13", what: "a cluster with keys posts to unlisted ports", pkg: gatewayPackage, scenario: "TestLoopbackMustBeListedUnlessTheClusterIsLocalAndHasNoKeys", says: "allows(", patches: []patch{
-		{gatewayPackage + "/http_hosts.go", " && isLocalTrial(c)", ""},
+	{id: "o13", what: "a cluster with keys posts to unlisted ports", pkg: gatewayPackage, scenario: "TestLoopbackMustBeListedUnlessTheClusterIsLocalAndHasNoKeys", says: "is allowed: true", patches: []patch{
+		{gatewayPackage + "/server_port.go", " && isLocalTrial(c)", ""},
 	}},
 	{id: "o14", what: "a proxy posts to unlisted ports of its machine", pkg: "client/proxy", scenario: "TestAProxyPostsOnlyToListedHostsWhoeverCalls", says: "the refusal over", patches: []patch{
-		{"client/proxy/proxy.go", "one.ReplyPolicy = config.ReplyListed", "one.ReplyPolicy = config.ReplyLoopback"},
+		{"client/proxy/proxy.go", "Methods: methods,", "Methods: methods, LoopbackReplies: true,"},
 	}},
 }

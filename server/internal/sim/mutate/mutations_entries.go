@@ -22,7 +22,7 @@ var entryMutations = []mutation{
 		}},
 	{id: "en3", what: "whoever may query reads a program's entries", pkg: "client/command",
 		scenario: "TestAProgramHidesItsEntriesFromKeysThatMayNotMirror", says: "exit code 0, want 3", patches: []patch{
-			{"server/gateway/api_mirror.go", "ok && replica.RunsKV() &&", "ok && replica != nil &&"},
+			{"server/internal/gateway/access_rights.go", "s.backend.RunsKV() && ", ""},
 		}},
 	{id: "en4", what: "the trial of an upgrade keeps its changes", pkg: "server/internal/execution",
 		scenario: "TestTheTrialOfAnUpgradeChangesNothing", says: "has left a trace", patches: []patch{
@@ -36,8 +36,8 @@ var entryMutations = []mutation{
 		scenario: trialClientTest, says: "want the verdict", patches: []patch{
 			{trialClientFile, "!voters.Vouch(^same)", "voters.Vouch(same)"},
 		}},
-	{id: "en7", what: "a caller that hangs up gets its trials for nothing", pkg: "server/gateway",
+	{id: "en7", what: "a caller that hangs up gets its trials for nothing", pkg: "server/internal/gateway",
 		scenario: "TestTrialsOfUpgradesLeaveTheReplicaItsTime", says: "want about a twentieth", patches: []patch{
-			{"server/gateway/api_rehearsal_upgrade.go", "context.WithoutCancel(ctx)", "ctx"},
+			{"server/internal/gateway/api_rehearsal.go", "context.WithoutCancel(ctx)", "ctx"},
 		}},
 }

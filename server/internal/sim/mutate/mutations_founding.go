@@ -39,7 +39,7 @@ var foundingMutations = []mutation{
 	{id: "fd7", what: "an operator orders the founding", pkg: foundPackage,
 		scenario: "TestAnOperatorCannotOrderAReplicaToFoundAClusterWithAdministrators", says: "want a refusal",
 		patches: []patch{
-			{"server/gateway/api_found.go", "a.auth != nil && !a.caller(ctx).listed()", "false"},
+			{"server/internal/gateway/api_records.go", "a.auth != nil && !a.caller(ctx).listed()", "false"},
 		}},
 	{id: "fd8", what: "a silent replica does not stop the founding", pkg: foundPackage,
 		scenario: "TestFoundWaitsForEveryReplicaThatIsNotLeftOut", says: "exit code 0, want 1", patches: []patch{

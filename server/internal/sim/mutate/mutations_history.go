@@ -28,7 +28,7 @@ var historyMutations = []mutation{
 		{"internal/history/signedanswer/signedanswer.go", "lost := a.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES &&", "lost := paged &&"},
 	}},
 	{id: "h6", what: "the right history is enough to see a program's writes", pkg: keyHistoryTests, scenario: raiseScenario, says: "put  SECRET", patches: []patch{
-		{gatewayPackage + "/api_key_history.go", "return s.mayNow(ctx, request.RightBackup)", "return nil"},
+		{gatewayPackage + "/access_rights.go", "return s.mayNow(ctx, request.RightBackup)", "return nil"},
 	}},
 	{id: "h7", what: "ReadHistory shows a program's writes to a key that may not mirror", pkg: keyHistoryTests, scenario: raiseScenario, says: "a key that may not mirror has got", patches: []patch{
 		{"server/replica/serve_history.go", "if !caller.SeesWrites {", "if false {"},

@@ -20,7 +20,7 @@ var positionMutations = []mutation{
 		}},
 	{id: "ps2", what: "a gateway does not date a plain position", pkg: entrancesPackage,
 		scenario: cannotSkip, says: notRefused, patches: []patch{
-			{"server/gateway/api_follow_start.go", "from = from.Checked()", "_ = from"},
+			{"internal/api/stream_follow.go", "from = from.Checked()", "_ = from"},
 		}},
 	{id: "ps3", what: "the date of any rollback makes a position valid", pkg: entrancesPackage,
 		scenario: "TestAFollowerContinuesAfterAGapUntilTheNextRollback", says: "exit", patches: []patch{

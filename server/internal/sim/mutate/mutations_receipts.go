@@ -29,7 +29,7 @@ var receiptMutations = []mutation{
 		}},
 	{id: "v4", what: "a proxy's id is taken for that of a client who has not written", pkg: "client/command",
 		scenario: "TestNoRouteSaysThatAProxysWriteWasNotExecuted", says: "want a refusal", patches: []patch{
-			{"server/gateway/api_proxy_id.go", "!s.hasReplica", "true"},
+			{"server/internal/gateway/access_caller.go", "request.CheckInCluster(client); err != nil", "request.CheckInCluster(client); false"},
 		}},
 	{id: "v5", what: "a proxy denies a write whose id lacks the proxy's name", pkg: "client/command",
 		scenario: "TestTheWrongFormOfAnIDIsRefusedWithTheRightOne", says: "the output lacks", patches: []patch{

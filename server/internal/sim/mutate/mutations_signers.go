@@ -3,7 +3,7 @@ package main
 import "slices"
 
 const (
-	gatewayPackage = "server/gateway"
+	gatewayPackage = "server/internal/gateway"
 	pollFile       = gatewayPackage + "/vouch_signatures_poll.go"
 	signaturesFile = gatewayPackage + "/vouch_signatures.go"
 

@@ -207,8 +207,7 @@ for await (const line of createInterface({ input: process.stdin })) {
   const op = JSON.parse(line) as Operation;
   const name = `${op.Connection} ${op.Client}`;
   // The timeout is for the release of a lock, which takes none of its own.
-  const service = op.Service && { service: true, timeout: Infinity };
-  const options = { ...(op.Group && { groupWrites: true }), ...service };
+  const options = { groupWrites: op.Group, service: op.Service, ...(op.Service && { timeout: Infinity }) };
   const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client, ...options }));
   clients.set(name, client);
   void answer(client, op);
