@@ -162,12 +162,11 @@ func (v *service) claim(ctx context.Context) *Session {
 	}
 
 	// The quota must be checked in advance. A request that was refused for it could not be sent again under another id,
-	// because a faulty replica might keep it until the quota has room. The processes with lower ranks may be about to use
-	// their ids for the first time too.
+	// because a faulty replica might keep it until the quota has room.
 	found, err := c.survey(ctx, s.id, unreserved)
 	rank, _ := strconv.ParseUint(strings.TrimPrefix(s.id, prefix), 10, 64) // Claim has appended this number.
-	affordable := found.next > 0 || found.spareIDs > rank+1
-	if err != nil || !affordable || (shared.MaxIDs > 0 && rank >= shared.MaxIDs) || c.awaitSettled(ctx) != nil {
+	affordable := err == nil && (found.next > 0 || v.canSpare(ctx, prefix, rank, found.spareIDs))
+	if !affordable || (shared.MaxIDs > 0 && rank >= shared.MaxIDs) || c.awaitSettled(ctx) != nil {
 		release()
 		return nil
 	}
@@ -177,6 +176,23 @@ func (v *service) claim(ctx context.Context) *Session {
 		close(s.first)
 	})
 	return s
+}
+
+// canSpare reports whether a name keeps as many ids free as the service has, once that uses the id of the given rank.
+// Processes that start together hold the lower ranks, and may be about to use them for the first time too.
+func (v *service) canSpare(ctx context.Context, prefix string, rank, spare uint64) bool {
+	needed := rank + 1
+	for lower := range rank {
+		switch found, err := v.c.survey(ctx, prefix+strconv.FormatUint(lower, 10), unreserved); {
+		case err != nil:
+			return false
+		case found.spareIDs < spare: // An id that was counted as unused may be in use now.
+			return v.canSpare(ctx, prefix, rank, found.spareIDs)
+		case found.next == 0:
+			needed++
+		}
+	}
+	return spare > needed
 }
 
 // succeed chooses the first number under a claimed id, given the id's next one.

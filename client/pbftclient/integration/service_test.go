@@ -134,6 +134,20 @@ func TestTheProcessesOfAServiceTakeOneIDEachAndTheirSuccessorsTheSameOnes(t *tes
 	})
 }
 
+func TestProcessesThatStartTogetherLeaveHalfOfTheIDsFree(t *testing.T) {
+	withShop(t, 8, func(t *testing.T, s shop) {
+		// These have claimed their ids, but their first writes have yet to be executed.
+		for range 4 {
+			_, _, err := s.process(true).Claim(deadline(t), "shop/go-")
+			check(t, err)
+		}
+
+		if got := s.add(s.process(true)).Client; got != "shop" {
+			t.Errorf("the fifth process has used %s, want the name, because the others need 4 of its 8 ids", got)
+		}
+	})
+}
+
 func TestProcessesShareTheNameWhileItIsShortOfIDs(t *testing.T) {
 	withShop(t, 1, func(t *testing.T, s shop) {
 		if got := s.writeAtOnce(4); !slices.Equal(got, []string{"shop"}) {

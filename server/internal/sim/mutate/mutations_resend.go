@@ -20,7 +20,7 @@ var resendMutations = []mutation{
 		{"client/pbftclient/service.go", "announce(privateapi.RequestID(id)) })", "announce(privateapi.RequestID(id)) })\n\tif errors.Is(err, ErrNumberReused) {\n\t\tr, err = p.c.service.submit(ctx, op)\n\t}"},
 	}},
 	{id: "re6", what: "a service claims an id that its name cannot spare", pkg: "client/pbftclient/integration", scenario: "TestProcessesShareTheNameWhileItIsShortOfIDs", says: "one too many", patches: []patch{
-		{"client/pbftclient/service_id.go", "found.next > 0 || found.spareIDs > rank+1", "true"},
+		{"client/pbftclient/service_id.go", "return spare > needed", "return true"},
 	}},
 	{id: "re7", what: "a proxy ignores the number of a write that has a key too", pkg: "client/proxy", scenario: "TestAWriteWithANumberAndAKeyIsExecutedOnceByEither", says: "want 409", patches: []patch{
 		{"client/proxy/write_send.go", "case w.Key != \"\" && named:", "case false:"},
