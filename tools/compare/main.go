@@ -15,7 +15,7 @@
 //	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
 //	go -C tools/compare run . --wan                        instead, every entrance between emulated sites, as root
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
-//	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
+//	go -C tools/compare run . --json /tmp/figures.json
 //	go -C tools/compare run . --only proxy --bin /tmp/bin  with the pbftd, pbft and etcd in that directory
 //
 // Each cluster tolerates one faulty node: the four replicas tolerate one that lies, and the three etcd nodes tolerate
@@ -91,7 +91,6 @@ type options struct {
 	duration time.Duration
 	warmup   time.Duration
 	json     string
-	plot     string
 	tls      bool
 	tune     bool
 	only     string
@@ -110,7 +109,6 @@ func (o *options) define(fs *flag.FlagSet) {
 	fs.DurationVar(&o.duration, "duration", 5*time.Second, "length of the measured part of a load")
 	fs.DurationVar(&o.warmup, "warmup", 4*time.Second, "length of the unmeasured warm-up before each load")
 	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative path starts from tools/compare")
-	fs.StringVar(&o.plot, "plot", "", "plot the throughput to this SVG `FILE`; for a later set of loads, add --only")
 	fs.BoolVar(&o.tls, "tls", true, "use keys and TLS in both systems; without them, a replica can impersonate others")
 	fs.BoolVar(&o.tune, "tune", true,
 		"give all processes one thread and a timer slack of 1 ms if they outnumber the CPUs")
@@ -128,7 +126,7 @@ func (o *options) define(fs *flag.FlagSet) {
 }
 
 func (o *options) check(args []string) error {
-	unplotted := len(mixesNamed(o.only)) + len(failoversNamed(o.only))
+	others := len(mixesNamed(o.only)) + len(failoversNamed(o.only))
 	selected := shapesNamed(o.only)
 	allNeedKeys := len(selected) > 0 && !slices.ContainsFunc(selected, func(s shape) bool { return !s.needsKeys() })
 
@@ -144,17 +142,15 @@ func (o *options) check(args []string) error {
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
 	case o.nodeWarmup < 0:
 		return fmt.Errorf("--node-warmup must not be negative, got %v", o.nodeWarmup)
-	case o.wan && (!o.tls || o.json != "" || o.plot != ""):
-		return errors.New("--wan always uses keys, and only prints a table; omit --tls=false, --json and --plot")
+	case o.wan && (!o.tls || o.json != ""):
+		return errors.New("--wan always uses keys, and only prints a table; omit --tls=false and --json")
 	case o.wan && len(columnsNamed(o.only)) == 0:
 		return fmt.Errorf("with --wan, --only must name curl, Go, Python, TypeScript or etcd; got %q", o.only)
 	case o.wan:
 		return nil
 	case allNeedKeys && !o.tls:
 		return fmt.Errorf("--only %q selects only loads that need keys; omit --tls=false", o.only)
-	case len(selected) == 0 && unplotted > 0 && o.plot != "":
-		return fmt.Errorf("--plot compares two systems' throughput, which --only %q does not; omit one of them", o.only)
-	case len(selected)+unplotted == 0:
+	case len(selected)+others == 0:
 		return fmt.Errorf("--only must be part of a load's name, such as %q; got %q", shapes[0].Name, o.only)
 	}
 	return nil

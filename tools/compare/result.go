@@ -8,12 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/version"
 
-	"github.com/pbft-go/pbft/internal/cli/plot"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
@@ -76,7 +74,7 @@ func spreadOf(values []float64) ratio {
 
 func (r ratio) String() string { return fmt.Sprintf("%.2f (%.2f-%.2f)", r.Median, r.Least, r.Greatest) }
 
-// write prints the table, and writes the files that were asked for.
+// write prints the table, and writes the file that was asked for.
 func write(o *options, results []*result, mixes []*mix, failovers []failover) error {
 	if len(results) > 0 {
 		if _, err := os.Stdout.Write(table(o, results)); err != nil {
@@ -88,33 +86,14 @@ func write(o *options, results []*result, mixes []*mix, failovers []failover) er
 	}
 	printFailovers(os.Stdout, failovers)
 
-	if o.json != "" {
-		text, err := report(o, results, mixes, failovers)
-		if err != nil {
-			return err
-		}
-		if err := writeFile(o.json, text); err != nil {
-			return err
-		}
+	if o.json == "" {
+		return nil
 	}
-	if o.plot != "" {
-		return writeFile(o.plot, draw(o, results))
+	text, err := report(o, results, mixes, failovers)
+	if err != nil {
+		return err
 	}
-	return nil
-}
-
-// draw renders the throughput as an SVG document. There is no room for all shapes, so it draws only those of the first
-// pair of systems, and of those only one way of driving the Go client.
-func draw(o *options, results []*result) []byte {
-	var groups []plot.Group
-	for _, r := range results {
-		if r.sameSystems(results[0].shape) && r.Blocking == results[0].Blocking {
-			values := [2]float64{mediansOf(r.Rounds[0]).Throughput, mediansOf(r.Rounds[1]).Throughput}
-			label := strings.Replace(r.Name, "connection", "client", 1) // The longer word does not fit.
-			groups = append(groups, plot.Group{Label: label, Values: values})
-		}
-	}
-	return plot.Bars("Requests per second, by requests in flight", about(o, results[0].shape), results[0].names(), groups)
+	return writeFile(o.json, text)
 }
 
 // tryFile checks that an output file can be created, so that a bad name is noticed before the measurement rather than

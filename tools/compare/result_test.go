@@ -5,9 +5,6 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"encoding/xml"
-	"errors"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -86,32 +83,11 @@ func TestReportHasAllFigures(t *testing.T) {
 	}
 }
 
-func TestPlotIsXML(t *testing.T) {
-	text := draw(&options{rounds: 2}, results())
-	for d := xml.NewDecoder(bytes.NewReader(text)); ; {
-		if _, err := d.Token(); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			t.Fatalf("%v in\n%s", err, text)
-		}
-	}
-	for _, part := range []string{">500<", ">5,000<", ">200 puts<", ">200 clients<", "</svg>"} {
-		if !bytes.Contains(text, []byte(part)) {
-			t.Errorf("the plot lacks %s:\n%s", part, text)
-		}
-	}
-}
-
 func TestCometBFTIsNeverLabelledAsEtcd(t *testing.T) {
 	r := measured("x", [2]float64{500, 20})
 	r.Comet = true
-	o := &options{rounds: 1}
-	for _, text := range [][]byte{table(o, []*result{r}), draw(o, []*result{r})} {
-		if bytes.Contains(text, []byte("etcd")) || !bytes.Contains(text, []byte("cometbft")) {
-			t.Errorf("got\n%s\nwant cometbft in place of etcd", text)
-		}
-	}
-	if !bytes.Equal(draw(o, append(results(), r)), draw(o, results())) {
-		t.Error("CometBFT's figures changed the plot of the comparison with etcd")
+	text := table(&options{rounds: 1}, []*result{r})
+	if bytes.Contains(text, []byte("etcd")) || !bytes.Contains(text, []byte("cometbft")) {
+		t.Errorf("got\n%s\nwant cometbft in place of etcd", text)
 	}
 }

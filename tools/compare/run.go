@@ -23,10 +23,8 @@ type system interface {
 
 // run starts the systems, measures them and reports the results. It leaves no process or data behind.
 func (o *options) run(ctx context.Context, dir string) (err error) {
-	for _, name := range []string{o.json, o.plot} {
-		if err := tryFile(name); err != nil {
-			return err
-		}
+	if err := tryFile(o.json); err != nil {
+		return err
 	}
 	warnOfMemory(dir)
 	if o.wan {

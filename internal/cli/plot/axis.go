@@ -86,11 +86,3 @@ func grouped(number string) string {
 	}
 	return whole
 }
-
-// yTicks returns the positions and labels of the ticks.
-func (a *logAxis) yTicks() (marks []mark) {
-	for _, tick := range a.ticks {
-		marks = append(marks, mark{spot: spot{y: a.at(tick)}, Text: a.text(tick)})
-	}
-	return marks
-}

@@ -1,6 +1,7 @@
 package plot
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 )
@@ -23,7 +24,9 @@ func Curve(title, subtitle string, points []Point) []byte {
 	for _, tick := range x.ticks {
 		p.XTicks = append(p.XTicks, mark{spot: spot{x: x.at(tick)}, Text: x.text(tick)})
 	}
-	p.YTicks = y.yTicks()
+	for _, tick := range y.ticks {
+		p.YTicks = append(p.YTicks, mark{spot: spot{y: y.at(tick)}, Text: y.text(tick)})
+	}
 	var p50, p99 []spot
 	for i, v := range points {
 		p50 = append(p50, spot{x: x.at(v.Throughput), y: y.at(v.P50)})
@@ -34,7 +37,10 @@ func Curve(title, subtitle string, points []Point) []byte {
 	for i, at := range placeLabels(points, p99, p50) {
 		p.Labels = append(p.Labels, mark{spot: at, Text: grouped(points[i].Label)})
 	}
-	return render("curve.svg.tmpl", p)
+
+	var b bytes.Buffer
+	_ = curveTemplate.Execute(&b, p) // This cannot fail, and the tests execute every part of the template.
+	return b.Bytes()
 }
 
 // curveAxes returns axes that cover all points.

@@ -8,9 +8,6 @@ import (
 	"io"
 	"math"
 	"os"
-	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -131,29 +128,5 @@ func checkXML(t *testing.T, text []byte) {
 		if _, ok := token.(xml.StartElement); ok {
 			elements++
 		}
-	}
-}
-
-func TestBarsStandOnTheAxisInOrderOfTheirValues(t *testing.T) {
-	got := Bars("a <title>", "b", [2]string{"pbft", "etcd"}, []Group{
-		{"1 in flight, 1 connection", [2]float64{0.5, 1000}}, {"many", [2]float64{452_300.4, 20_000}},
-	})
-	checkXML(t, got)
-	for _, want := range []string{">0.5<", ">1,000<", ">452,300<", ">1 connection<", ">etcd<", "a &lt;title&gt;"} {
-		if !bytes.Contains(got, []byte(want)) {
-			t.Errorf("the drawing lacks %s", want)
-		}
-	}
-	var heights []float64
-	for _, m := range regexp.MustCompile(`y="([\d.]+)" width="43" height="([\d.]+)"`).FindAllSubmatch(got, -1) {
-		top, _ := strconv.ParseFloat(string(m[1]), 64)
-		height, _ := strconv.ParseFloat(string(m[2]), 64)
-		if top < plotTop || height < 1 || math.Abs(top+height-plotBottom) > 0.2 {
-			t.Errorf("a bar starts at %v and is %v high, want it to stand on the axis", top, height)
-		}
-		heights = append(heights, height)
-	}
-	if len(heights) != 4 || !slices.IsSorted([]float64{heights[0], heights[1], heights[3], heights[2]}) {
-		t.Errorf("the bars have the heights %v, want four that are ordered like their values", heights)
 	}
 }

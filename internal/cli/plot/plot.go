@@ -5,13 +5,12 @@
 package plot
 
 import (
-	"bytes"
-	"embed"
+	_ "embed"
 	"fmt"
 	"html/template"
 )
 
-// Dimensions in pixels: the width of the drawing, and the area between its axes. They must match the templates.
+// Dimensions in pixels: the width of the drawing, and the area between its axes. They must match the template.
 const (
 	plotWidth           = 800
 	plotLeft, plotRight = 80, 770
@@ -34,14 +33,7 @@ type mark struct {
 	Text string
 }
 
-//go:embed *.svg.tmpl
-var files embed.FS
+//go:embed curve.svg.tmpl
+var curveText string
 
-var templates = template.Must(template.ParseFS(files, "*.svg.tmpl"))
-
-// render executes the template in the given file.
-func render(file string, data any) []byte {
-	var b bytes.Buffer
-	_ = templates.ExecuteTemplate(&b, file, data) // This cannot fail, and the tests execute every part of the templates.
-	return b.Bytes()
-}
+var curveTemplate = template.Must(template.New("curve").Parse(curveText))
