@@ -17,9 +17,17 @@ var errNoValue = errors.New("a key that was stored earlier has no value")
 
 // checkValue returns an error unless a read has returned a value of the kind that the loads store. kv reports a failure
 // in place of the value, as NOT_FOUND or as a sentence.
-func checkValue(value string) error {
-	if len(value) != valueBytes || strings.Contains(value, " ") {
-		return fmt.Errorf("a read returned %.200q, want a value of %d letters", value, valueBytes)
+func (s shape) checkValue(value string) error {
+	if _, bytes := s.size(); len(value) != bytes || strings.Contains(value, " ") {
+		return fmt.Errorf("a read returned %.200q, want a value of %d letters", value, bytes)
+	}
+	return nil
+}
+
+// checkEntries returns an error unless a list has all the entries that it has asked for.
+func (s shape) checkEntries(listed int) error {
+	if listed != s.Entries {
+		return fmt.Errorf("a list returned %d entries, want %d", listed, s.Entries)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -34,7 +35,7 @@ func (l *load) callerOf(e entrance) caller {
 		if err != nil {
 			return err
 		}
-		return checkValue(value)
+		return l.checkValue(value)
 	}
 }
 
@@ -47,9 +48,17 @@ func (l *targetLoad) dial(ctx context.Context) (callers []caller, err error) {
 		}
 	}
 
+	if l.Large && l.Reads {
+		if err := l.fillLarge(ctx); err != nil {
+			return nil, err
+		}
+	}
+
 	callers = make([]caller, l.Connections)
 	for i := range callers {
 		switch {
+		case l.Command != "":
+			callers[i] = l.runCommand
 		case l.Served && l.Proxy != 0:
 			callers[i], err = l.dialProxy()
 		case l.Dir != "" && l.Plain != "":
@@ -72,10 +81,34 @@ func (l *targetLoad) dial(ctx context.Context) (callers []caller, err error) {
 	}
 
 	// The other clients connect on first use, and their handshakes should be over before the warm-up begins.
+	_, bytes := l.size()
 	return callers, prepareAll(len(callers), func(i int) error {
-		return callers[i](ctx, key(i), strings.Repeat("v", valueBytes))
+		return callers[i](ctx, key(i), strings.Repeat("v", bytes))
 	})
 }
+
+// fillLarge stores the values that a load of large reads needs.
+func (l *targetLoad) fillLarge(ctx context.Context) error {
+	puts := *l
+	puts.Reads = false
+	callers, err := puts.dial(ctx)
+	for i := 0; err == nil && i < largeKeys; i++ {
+		err = callers[0](ctx, key(i), strings.Repeat("v", largeValueBytes))
+	}
+	return err
+}
+
+// keysFrom returns the keys of an atomic request that begins with the given one.
+func (s shape) keysFrom(first string) (keys []string) {
+	from, _ := strconv.Atoi(first[1:]) // The function key has made it.
+	for i := range s.Steps {
+		keys = append(keys, key((from+i)%keyCount))
+	}
+	return keys
+}
+
+// prefixOf returns the prefix that a key shares with as many keys as a list is to return.
+func (s shape) prefixOf(key string) string { return key[:len(key)-len(strconv.Itoa(s.Entries))+1] }
 
 // prepareAll calls f with every number from 0 to n-1, several at a time, and returns the first error.
 func prepareAll(n int, f func(i int) error) error {

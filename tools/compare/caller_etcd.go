@@ -30,7 +30,27 @@ func (l *targetLoad) dialEtcd(ctx context.Context) (caller, error) {
 		return err
 	}
 
+	putAll := func(ctx context.Context, first, value string) error {
+		var steps []clientv3.Op
+		for _, key := range l.keysFrom(first) {
+			steps = append(steps, clientv3.OpPut(key, value))
+		}
+		_, err := client.Txn(ctx).Then(steps...).Commit()
+		return err
+	}
+	list := func(ctx context.Context, key, _ string) error {
+		r, err := client.Get(ctx, l.prefixOf(key), clientv3.WithPrefix())
+		if err != nil {
+			return err
+		}
+		return l.checkEntries(len(r.Kvs))
+	}
+
 	switch {
+	case l.Steps > 0:
+		return putAll, nil
+	case l.Entries > 0:
+		return list, nil
 	case l.Reads:
 		return get, nil
 	case l.Counter:

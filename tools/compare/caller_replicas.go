@@ -71,8 +71,11 @@ func (l *targetLoad) dialReplicas(name string) (caller, error) {
 	}
 
 	get := func(ctx context.Context, key, _ string) error {
-		_, err := client.Read(ctx, []byte("get "+key))
-		return err
+		result, err := client.Read(ctx, []byte("get "+key))
+		if err != nil {
+			return err
+		}
+		return l.checkValue(string(result.Value))
 	}
 	put := func(ctx context.Context, key, value string) error {
 		result, err := client.Submit(ctx, putOperation(key, value))
@@ -82,12 +85,32 @@ func (l *targetLoad) dialReplicas(name string) (caller, error) {
 		return checkPut(pbftv1.ReplyStatus_REPLY_STATUS_OK, string(result.Value))
 	}
 
+	store := pbftkv.New(client)
 	add := func(ctx context.Context, _, _ string) error {
-		_, err := pbftkv.New(client).Add(ctx, counterKey, 1)
+		_, err := store.Add(ctx, counterKey, 1)
 		return err
+	}
+	putAll := func(ctx context.Context, first, value string) error {
+		var steps []pbftkv.Step
+		for _, key := range l.keysFrom(first) {
+			steps = append(steps, pbftkv.Put{Key: key, Value: []byte(value)})
+		}
+		_, err := store.Atomic(ctx, nil, steps...)
+		return err
+	}
+	list := func(ctx context.Context, key, _ string) error {
+		page, _, err := store.Page(ctx, l.prefixOf(key), pbftkv.PageOptions{Values: true})
+		if err != nil {
+			return err
+		}
+		return l.checkEntries(len(page))
 	}
 
 	switch {
+	case l.Steps > 0:
+		return putAll, nil
+	case l.Entries > 0:
+		return list, nil
 	case l.Reads:
 		return get, nil
 	case l.Counter:

@@ -152,7 +152,7 @@ func (m *mix) measure(ctx context.Context, c *cluster.Cluster, l load, transfers
 	workers := make([][]*worker, m.active)
 	for i := range workers {
 		for j := range banks[i].inFlight {
-			w := newWorker(transfers[i], l.Seed, j)
+			w := newWorker(transfers[i], shape{}, l.Seed, j)
 			w.pause = banks[i].pause
 			workers[i] = append(workers[i], w)
 		}

@@ -58,6 +58,7 @@ func startEtcdForPlainText(ctx context.Context, c *cluster.Cluster) (system, err
 // startEtcdNodes starts the nodes. Node i runs on host i.
 func startEtcdNodes(ctx context.Context, c *cluster.Cluster, clientTLS bool) (*etcd, error) {
 	e := &etcd{hosts: c, http: map[string]string{}}
+	e.Program = c.Programs["etcdctl"]
 	flags := etcdFlags
 
 	peerScheme := "http"

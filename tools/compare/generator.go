@@ -68,7 +68,7 @@ const (
 // fillers returns the fillers of n callers.
 func fillers(seed, n int) (all []string) {
 	for i := range n {
-		all = append(all, newWorker(nil, seed, i).value[len(key(0)):])
+		all = append(all, newWorker(nil, shape{}, seed, i).value[len(key(0)):])
 	}
 	return all
 }

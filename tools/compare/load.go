@@ -63,7 +63,7 @@ func (l *targetLoad) run() (*figures, error) {
 
 	workers := make([]*worker, l.InFlight)
 	for i := range workers {
-		workers[i] = newWorker(callers[i%len(callers)], l.Seed, i)
+		workers[i] = newWorker(callers[i%len(callers)], l.shape, l.Seed, i)
 	}
 
 	used, err := l.drive(ctx, workers)
@@ -146,9 +146,10 @@ func (t *target) cpuTime() (usage, error) {
 // generatorTime returns the CPU time that the load generator has used so far.
 func (t *target) generatorTime() (time.Duration, error) {
 	if t.Generators == nil {
-		var own syscall.Rusage
-		err := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
-		return time.Duration(own.Utime.Nano() + own.Stime.Nano()), err
+		var own, commands syscall.Rusage
+		err := errors.Join(
+			syscall.Getrusage(syscall.RUSAGE_SELF, &own), syscall.Getrusage(syscall.RUSAGE_CHILDREN, &commands))
+		return time.Duration(own.Utime.Nano() + own.Stime.Nano() + commands.Utime.Nano() + commands.Stime.Nano()), err
 	}
 
 	var sum time.Duration
@@ -167,14 +168,18 @@ type worker struct {
 	call      caller
 	pause     time.Duration // pause is the time between an answer and the next request.
 	random    *rand.Rand
+	keys      int
 	value     string
 	latencies []time.Duration
 	errors    map[string]int
 }
 
-func newWorker(call caller, seed, index int) *worker {
-	w := &worker{call: call, random: rand.New(rand.NewPCG(uint64(seed), uint64(index))), errors: map[string]int{}}
-	w.value = w.letters(valueBytes)
+func newWorker(call caller, s shape, seed, index int) *worker {
+	keys, bytes := s.size()
+	w := &worker{
+		call: call, random: rand.New(rand.NewPCG(uint64(seed), uint64(index))), keys: keys, errors: map[string]int{},
+	}
+	w.value = w.letters(bytes)
 	return w
 }
 
@@ -190,7 +195,7 @@ func (w *worker) letters(n int) string {
 func (w *worker) run(ctx context.Context, measured *atomic.Bool) {
 	for ctx.Err() == nil {
 		since := time.Now()
-		err := w.call(ctx, key(w.random.IntN(keyCount)), w.value)
+		err := w.call(ctx, key(w.random.IntN(w.keys)), w.value)
 		took := time.Since(since)
 		switch {
 		case !measured.Load():

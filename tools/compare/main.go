@@ -3,7 +3,7 @@
 // Command compare puts the same load on a cluster of this repository's replicas and on etcd or CometBFT, in turn, and
 // prints how they compare:
 //
-//	go -C tools/compare run .                              five rounds, about 75 minutes
+//	go -C tools/compare run .                              five rounds, about 100 minutes
 //	go -C tools/compare run . --only plain --tls=false     only JSON and unary gRPC, without keys
 //	go -C tools/compare run . --only proxy                 only JSON and unary gRPC through "pbft serve"
 //	go -C tools/compare run . --only clientv3              only the loads through etcd's API
@@ -11,12 +11,15 @@
 //	go -C tools/compare run . --only library               only the libraries for Python and TypeScript
 //	go -C tools/compare run . --only 'Python, 50 gets'     only one of their loads
 //	go -C tools/compare run . --only processes             only the services of six processes, also in Go
+//	go -C tools/compare run . --only large                 only the values of 900 kB
+//	go -C tools/compare run . --only command               only pbft and etcdctl as processes
 //	go -C tools/compare run . --only consortium            only the banks that share the ledger program
 //	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
 //	go -C tools/compare run . --wan                        instead, every entrance between emulated sites, as root
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json
 //	go -C tools/compare run . --only proxy --bin /tmp/bin  with the pbftd, pbft and etcd in that directory
+//	go -C tools/compare run . --against /tmp/clone         with the replicas of another commit in place of etcd
 //
 // Each cluster tolerates one faulty node: the four replicas tolerate one that lies, and the three etcd nodes tolerate
 // one that crashes. Both systems use their default settings, sync every write to disk, and use mutual TLS between nodes
@@ -53,8 +56,13 @@
 // entrances in docs/performance.md. It takes about four minutes, and any call that fails ends it. The flag --only then
 // selects columns, such as Python, and those for rounds, durations and tuning have no effect.
 //
-// To measure another release, name its programs with --bin and its sources with --libraries. The Go client is always
-// that of this source.
+// The loads named "large" repeat some of these with eight values of 900 kB. Those named "command" start pbft or etcdctl
+// for each request. A backup has the state and the history, and is verified.
+//
+// To find out whether a change has helped, clone the commit before it, and name that with --against. The second system
+// then has that clone's replicas, proxies, commands and libraries, and the consortium and the failovers are left out.
+// A clone of the same commit shows the noise. To measure another release beside etcd, name its programs with --bin and
+// its sources with --libraries. Either way, a load that calls the Go client has that of this source.
 //
 // The consortium has no counterpart in the other systems. Up to four banks with unequal loads make transfers in
 // examples/programs/ledger.star, which shows what they cost each other.
@@ -79,6 +87,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -98,8 +107,11 @@ type options struct {
 
 	nodeWarmup time.Duration
 	libraries  string
+	against    string
 	wan        bool
 
+	other      *options // other describes the second system if against is set.
+	tree       string   // tree holds the sources of the programs, unless those are this repository's.
 	programs   cluster.Programs
 	generators map[language]string // generators holds the paths of the libraries' load generators.
 }
@@ -118,6 +130,11 @@ func (o *options) define(fs *flag.FlagSet) {
 		"how long each load for Node.js runs before the first round, so that its code is compiled")
 	fs.StringVar(&o.libraries, "libraries", "../..",
 		"take the libraries from the clone in this `DIR`; a relative path starts from tools/compare")
+	fs.Func("against", "compare with the clone in this `DIR` instead of etcd; a relative path starts from tools/compare",
+		func(dir string) (err error) {
+			o.against, err = filepath.Abs(dir)
+			return err
+		})
 	fs.BoolVar(&o.wan, "wan", false, "measure every entrance between emulated sites, instead of the loads on one host")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")
@@ -142,15 +159,15 @@ func (o *options) check(args []string) error {
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
 	case o.nodeWarmup < 0:
 		return fmt.Errorf("--node-warmup must not be negative, got %v", o.nodeWarmup)
-	case o.wan && (!o.tls || o.json != ""):
-		return errors.New("--wan always uses keys, and only prints a table; omit --tls=false and --json")
+	case o.wan && (!o.tls || o.json != "" || o.against != ""):
+		return errors.New("--wan always uses keys, and only prints a table; omit --tls=false, --json and --against")
 	case o.wan && len(columnsNamed(o.only)) == 0:
 		return fmt.Errorf("with --wan, --only must name curl, Go, Python, TypeScript or etcd; got %q", o.only)
 	case o.wan:
 		return nil
 	case allNeedKeys && !o.tls:
 		return fmt.Errorf("--only %q selects only loads that need keys; omit --tls=false", o.only)
-	case len(selected)+others == 0:
+	case len(selected)+others == 0, o.against != "" && len(o.shapes()) == 0:
 		return fmt.Errorf("--only must be part of a load's name, such as %q; got %q", shapes[0].Name, o.only)
 	}
 	return nil

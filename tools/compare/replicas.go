@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
@@ -54,23 +53,7 @@ func startProxied(ctx context.Context, c *cluster.Cluster) (system, error) {
 	})
 }
 
-// fill stores values under nearly all keys, so that reads find a value. "pbft bench" draws its keys at random, so it
-// takes seven puts per key to leave only about one key in a thousand empty.
-func (c *pbft) fill(ctx context.Context) error {
-	const puts, limit = 7 * keyCount, time.Minute
-	since := time.Now()
-	for done, seed := 0, 1_000_000; done < puts; seed++ { // No round uses these seeds.
-		f, err := c.measure(ctx, &load{shape: shape{InFlight: 2000, Connections: 1}, Seed: seed, Duration: time.Second})
-		if err != nil {
-			return err
-		}
-		done += int(f.Requests)
-		if done < puts && time.Since(since) > limit {
-			return fmt.Errorf("only %d of %d puts finished within %v; %s", done, puts, limit, slowDisk)
-		}
-	}
-	return nil
-}
+func (c *pbft) fill(ctx context.Context) error { return fillStore(ctx, c.Dir) }
 
 // replicasTarget describes running replicas, with their current primary.
 func replicasTarget(ctx context.Context, c *cluster.Cluster) (*target, error) {
@@ -96,7 +79,8 @@ func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.Connections == 1 && l.Plain == "" && !l.Blocking {
+	t.Program = c.Programs["pbft"]
+	if l.Connections == 1 && l.Plain == "" && l.Command == "" && !l.Blocking {
 		return c.bench(ctx, t, l)
 	}
 

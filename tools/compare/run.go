@@ -31,24 +31,15 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 		return o.measureSites(ctx, dir)
 	}
 
-	programs := []string{"pbftd", "pbft"}
-	if len(failoversNamed(o.only)) > 0 {
-		programs = append(programs, "etcd")
-	}
-	for _, s := range shapesNamed(o.only) {
-		programs = slices.Compact(append(programs, s.names()[1]))
-	}
-	if o.bin == "" {
-		progress("building %s", strings.Join(programs, ", "))
-	}
-	if o.programs, err = (cluster.Source{Prebuilt: o.bin}).Programs(ctx, dir, programs...); err != nil {
+	if err := o.build(ctx, dir); err != nil {
 		return err
 	}
-	for _, s := range shapesNamed(o.only) {
-		if s.Library == "" || !o.tls {
-			continue
-		}
-		if err := o.buildGenerator(ctx, dir, s.Library); err != nil {
+	if o.against != "" {
+		other := *o
+		other.bin, other.generators = "", nil
+		other.tree, other.libraries = o.against, o.against
+		o.other = &other
+		if err := other.build(ctx, filepath.Join(dir, "other")); err != nil {
 			return err
 		}
 	}
@@ -58,7 +49,7 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 		}
 	}
 	var all []*result
-	for i, kind := range slices.CompactFunc(shapesNamed(o.only), shape.sameSystems) {
+	for i, kind := range slices.CompactFunc(o.shapes(), shape.sameSystems) {
 		if kind.needsKeys() && !o.tls {
 			progress("%s: skipped with the rest of its set, which needs keys", kind.Name)
 			continue
@@ -69,6 +60,10 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 			return err
 		}
 		all = append(all, results...)
+	}
+
+	if o.against != "" {
+		return write(o, all, nil, nil)
 	}
 
 	mixes, err := o.measureConsortium(ctx, dir)
@@ -82,6 +77,53 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 	return write(o, all, mixes, failovers)
 }
 
+// shapes returns the selected shapes.
+func (o *options) shapes() []shape {
+	all := shapesNamed(o.only)
+	if o.against == "" {
+		return all
+	}
+
+	for i := range all {
+		all[i].Against = true
+	}
+	return slices.DeleteFunc(all, func(s shape) bool { return s.Comet }) // The first set has the same loads.
+}
+
+// build provides the programs and the load generators that the selected loads need.
+func (o *options) build(ctx context.Context, dir string) (err error) {
+	programs := []string{"pbftd", "pbft"}
+	if o.against == "" {
+		if len(failoversNamed(o.only)) > 0 {
+			programs = append(programs, "etcd")
+		}
+		for _, s := range o.shapes() {
+			programs = append(programs, s.names()[1])
+			if s.Command != "" {
+				programs = append(programs, "etcdctl")
+			}
+		}
+	}
+	programs = slices.Compact(slices.Sorted(slices.Values(programs)))
+
+	if o.bin == "" {
+		progress("building %s", strings.Join(programs, ", "))
+	}
+	if o.programs, err = (cluster.Source{Prebuilt: o.bin, Tree: o.tree}).Programs(ctx, dir, programs...); err != nil {
+		return err
+	}
+
+	for _, s := range o.shapes() {
+		if s.Library == "" || !o.tls {
+			continue
+		}
+		if err := o.buildGenerator(ctx, dir, s.Library); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (o *options) newCluster(ctx context.Context, dir, app string) (*cluster.Cluster, error) {
 	return cluster.New(ctx, cluster.Options{
 		Dir: dir, Programs: o.programs, Replicas: replicas, App: app, NoKeys: !o.tls, Env: threads(),
@@ -91,8 +133,7 @@ func (o *options) newCluster(ctx context.Context, dir, app string) (*cluster.Clu
 }
 
 // with starts a system in the given directory, fills it if kind needs that, calls use, and stops the system.
-func (o *options) with(ctx context.Context, dir, app string, kind shape,
-	start func(context.Context, *cluster.Cluster) (system, error), use func(system) error) error {
+func (o *options) with(ctx context.Context, dir, app string, kind shape, start starter, use func(system) error) error {
 	name := filepath.Base(dir)
 	progress("%s: starting", name)
 	c, err := o.newCluster(ctx, dir, app)
@@ -112,32 +153,42 @@ func (o *options) with(ctx context.Context, dir, app string, kind shape,
 
 // compare starts the two systems that kind needs, and measures all selected shapes that run on them.
 func (o *options) compare(ctx context.Context, dir string, kind shape) (results []*result, err error) {
-	for _, s := range shapesNamed(o.only) {
+	for _, s := range o.shapes() {
 		if s.sameSystems(kind) {
 			results = append(results, &result{shape: s})
 		}
 	}
-	app := "kv"
-	start := startReplicas
-	startOther := startEtcd
-	switch {
-	case kind.Proxied:
-		app = "etcd"
-		start = startProxied
-	case kind.Served:
-		start = startServed
-		startOther = startEtcdForPlainText
-	case kind.Library != "":
-		start = o.startLibraryReplicas
-		startOther = o.startLibraryEtcd
-	case kind.Comet:
-		startOther = startComet
+
+	app, start, startOther := o.starters(kind)
+	second := o
+	if o.other != nil {
+		second = o.other
+		_, startOther, _ = second.starters(kind)
 	}
-	return results, o.with(ctx, filepath.Join(dir, kind.names()[1]), "", kind, startOther, func(other system) error {
+
+	return results, second.with(ctx, filepath.Join(dir, kind.names()[1]), app, kind, startOther, func(other system) error {
 		return o.with(ctx, filepath.Join(dir, "pbft-"+app), app, kind, start, func(own system) error {
 			return measureAll(ctx, o, [2]system{own, other}, results)
 		})
 	})
+}
+
+// A starter starts a system in a cluster's directory.
+type starter func(context.Context, *cluster.Cluster) (system, error)
+
+// starters returns the replicas' application for a shape, and how the two systems are started.
+func (o *options) starters(kind shape) (app string, ours, theirs starter) {
+	switch {
+	case kind.Proxied:
+		return "etcd", startProxied, startEtcd
+	case kind.Served:
+		return "kv", startServed, startEtcdForPlainText
+	case kind.Library != "":
+		return "kv", o.startLibraryReplicas, o.startLibraryEtcd
+	case kind.Comet:
+		return "kv", startReplicas, startComet
+	}
+	return "kv", startReplicas, startEtcd
 }
 
 // measureAll measures every shape on both systems in every round. The system that goes first alternates from round to

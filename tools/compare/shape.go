@@ -18,6 +18,9 @@ const (
 	// and a value of the same sizes.
 	operationBytes = 64
 	valueBytes     = operationBytes - len("put k01234 ")
+
+	// A shape with Large has few keys, and values near the limits of both systems.
+	largeKeys, largeValueBytes = 8, 900_000
 )
 
 // shape describes a load that is applied to both systems. It is a closed loop with InFlight requests in flight: each
@@ -27,6 +30,13 @@ type shape struct {
 	InFlight    int    `json:"in_flight"`
 	Connections int    `json:"connections"`
 	Reads       bool   `json:"reads"` // Reads selects linearizable reads instead of puts.
+	Large       bool   `json:"large,omitempty"`
+	// Steps, if it is not 0, makes every request put that many keys atomically.
+	Steps int `json:"steps,omitempty"`
+	// Entries, if it is not 0, makes every request list that many entries with their values. It is a power of ten.
+	Entries int `json:"entries,omitempty"`
+	// Command, if it is not empty, makes every request a process of pbft or etcdctl.
+	Command command `json:"command,omitempty"`
 	// Counter makes every request increment the same key: with add in kv, and with a loop of compare-and-swap in etcd.
 	Counter bool `json:"counter,omitempty"`
 	// Blocking gives each request on a single connection to the replicas a goroutine that calls Submit. Otherwise that
@@ -38,6 +48,8 @@ type shape struct {
 	// Otherwise they run kv, and get an equivalent load.
 	Proxied bool `json:"proxied"`
 	Comet   bool `json:"cometbft"` // Comet compares the replicas with CometBFT instead of etcd.
+	// Against compares the replicas with those of another clone instead.
+	Against bool `json:"against,omitempty"`
 	// Plain, if it is not empty, replaces the Go clients of both systems with single calls to one node.
 	Plain protocol `json:"plain,omitempty"`
 	// Served sends the Plain calls through "pbft serve", with an idempotency key for each put. That proxy runs without
@@ -64,25 +76,38 @@ const (
 
 // names returns the names of the two systems, in the order used in results.
 func (s shape) names() [2]string {
-	if s.Comet {
+	switch {
+	case s.Against:
+		return [2]string{"pbft", "other"}
+	case s.Comet:
 		return [2]string{"pbft", "cometbft"}
 	}
 	return [2]string{"pbft", "etcd"}
 }
 
-// sameSystems reports whether two shapes run on the same pair of clusters.
-func (s shape) sameSystems(t shape) bool {
-	return s.Proxied == t.Proxied && s.Comet == t.Comet && s.Served == t.Served &&
-		(s.Plain == "") == (t.Plain == "") && (s.Library == "") == (t.Library == "")
+// size returns the number of keys that a shape uses, and the size of their values.
+func (s shape) size() (keys, bytes int) {
+	if s.Large {
+		return largeKeys, largeValueBytes
+	}
+	return keyCount, valueBytes
 }
 
-// needsKeys reports whether a shape uses the proxy or a library, neither of which works in a cluster without keys.
-func (s shape) needsKeys() bool { return s.Served || s.Library != "" }
+// sameSystems reports whether two shapes run on the same pair of clusters.
+func (s shape) sameSystems(t shape) bool {
+	return s.Proxied == t.Proxied && s.Comet == t.Comet && s.Served == t.Served && s.Large == t.Large &&
+		(s.Plain == "") == (t.Plain == "") && (s.Library == "") == (t.Library == "") && (s.Command == "") == (t.Command == "")
+}
+
+// needsKeys reports whether a shape is set up only for a cluster with keys.
+func (s shape) needsKeys() bool { return s.Served || s.Library != "" || s.Command != "" }
 
 // needsValues reports whether the set that a shape belongs to has reads, so that its systems must be filled first.
-func (s shape) needsValues() bool { return s.Served || (!s.Comet && s.Plain == "") }
+func (s shape) needsValues() bool { return !s.Large && (s.Served || (!s.Comet && s.Plain == "")) }
 
-var shapes = slices.Concat(goShapes, libraryShapes(python), libraryShapes(typescript), libraryShapes(golang))
+var shapes = slices.Concat(
+	goShapes, largeShapes, commandShapes, libraryShapes(python), libraryShapes(typescript), libraryShapes(golang),
+)
 
 // goShapes holds the loads that are generated in Go.
 var goShapes = []shape{
@@ -95,6 +120,10 @@ var goShapes = []shape{
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
 	{Name: "200 reads, 200 connections", InFlight: 200, Connections: 200, Reads: true},
 	{Name: "200 increments of one key", InFlight: 200, Connections: 200, Counter: true},
+	{Name: "1 atomic of 2 puts", InFlight: 1, Connections: 1, Blocking: true, Steps: 2},
+	{Name: "1 atomic of 100 puts", InFlight: 1, Connections: 1, Blocking: true, Steps: 100},
+	{Name: "1 list of 10", InFlight: 1, Connections: 1, Blocking: true, Entries: 10},
+	{Name: "1 list of 1,000", InFlight: 1, Connections: 1, Blocking: true, Entries: 1000},
 
 	{Name: "plain JSON, 1 connection", InFlight: 1, Connections: 1, Plain: plainJSON},
 	{Name: "plain JSON, 200 connections", InFlight: 200, Connections: 200, Plain: plainJSON},
@@ -117,11 +146,29 @@ var goShapes = []shape{
 	{Name: "clientv3, 1 read", InFlight: 1, Connections: 1, Reads: true, Proxied: true},
 	{Name: "clientv3, 200 reads", InFlight: 200, Connections: 1, Reads: true, Proxied: true},
 	{Name: "clientv3, 1 watched put", InFlight: 1, Connections: 1, Watched: true, Proxied: true},
+	{Name: "clientv3, 1 atomic of 2 puts", InFlight: 1, Connections: 1, Steps: 2, Proxied: true},
+	{Name: "clientv3, 1 atomic of 100 puts", InFlight: 1, Connections: 1, Steps: 100, Proxied: true},
+	{Name: "clientv3, 1 list of 10", InFlight: 1, Connections: 1, Entries: 10, Proxied: true},
+	{Name: "clientv3, 1 list of 1,000", InFlight: 1, Connections: 1, Entries: 1000, Proxied: true},
 
 	{Name: "CometBFT, 1 write", InFlight: 1, Connections: 1, Comet: true},
 	{Name: "CometBFT, 200 connections", InFlight: 200, Connections: 200, Comet: true},
 	{Name: "CometBFT, 1,000 writes", InFlight: 1000, Connections: 1, Comet: true},
 	{Name: "CometBFT, 10,000 writes", InFlight: 10_000, Connections: 1, Comet: true},
+}
+
+// largeShapes have clusters of their own, because the data that they leave behind would slow the other loads down.
+var largeShapes = []shape{
+	{Name: "1 large put", InFlight: 1, Connections: 1, Blocking: true, Large: true},
+	{Name: "1 large read", InFlight: 1, Connections: 1, Blocking: true, Large: true, Reads: true},
+
+	servedShape("proxy JSON, 1 large put", shape{Connections: 1, Plain: plainJSON, Large: true}),
+	servedShape("proxy JSON, 1 large read", shape{Connections: 1, Plain: plainJSON, Large: true, Reads: true}),
+	servedShape("proxy gRPC, 1 large put", shape{Connections: 1, Plain: plainGRPC, Large: true}),
+	servedShape("proxy gRPC, 1 large read", shape{Connections: 1, Plain: plainGRPC, Large: true, Reads: true}),
+
+	{Name: "clientv3, 1 large put", InFlight: 1, Connections: 1, Proxied: true, Large: true},
+	{Name: "clientv3, 1 large read", InFlight: 1, Connections: 1, Proxied: true, Large: true, Reads: true},
 }
 
 // servedShape completes a shape that goes through "pbft serve", with one call in flight on each connection.

@@ -22,7 +22,10 @@ func about(o *options, s shape) string {
 		with += ", one thread each"
 	}
 	other := fmt.Sprintf("%d etcd %s nodes", members, version.Version)
-	if s.Comet {
+	switch {
+	case s.Against:
+		other = fmt.Sprintf("%d from %s", replicas, o.against)
+	case s.Comet:
 		other = fmt.Sprintf("%d CometBFT validators (clients without keys)", replicas)
 	}
 	return fmt.Sprintf("%d PBFT replicas and %s on one machine, %s, synced to disk; medians of %d × %v",

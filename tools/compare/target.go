@@ -33,6 +33,7 @@ type target struct {
 	HTTP        string // HTTP is the URL at which etcd accepts JSON.
 	Dir         string // Dir holds pbft.yaml and the clients' keys. It is set only for a load on the replicas.
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.
+	Program     string // Program is the path of pbft or etcdctl, for the loads that run them.
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
 	Primary     int    // Primary is the index in Processes of the primary, or of etcd's leader.
 	Proxy       int    // Proxy is the ID of the process that is a proxy rather than a node, or zero if there is none.
