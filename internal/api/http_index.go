@@ -111,7 +111,8 @@ func (s *Server) indexPage() indexPage {
 	takesText := !s.samples().binary
 	hasReads := s.backend.Application() != "log"
 	if !s.o.Signed && takesText {
-		addWrite("/request", "execute the text in data; id may be [client, number], and client_url may name a /reply URL")
+		addWrite("/request", "execute the text in data; id may be [client, number], client_url may name a /reply URL, "+
+			"and prove asks for a receipt")
 	}
 	if hasReads && takesText {
 		add("POST", "/read", "answer the text in data, which must only read")

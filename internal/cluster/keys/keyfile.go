@@ -94,7 +94,9 @@ func readSecret(name string) ([]byte, error) {
 	} else if filepath.Ext(name) == ".pub" && !errors.Is(err, crypto.ErrPrivateKey) {
 		return nil, fmt.Errorf("key file %s: the key is %w", name, err)
 	}
-	if err := checkMode(name, info); err != nil {
+
+	// Whoever has named the wrong file must not be told to take away others' access to it.
+	if err := checkMode(name, info); err != nil && len(Blocks(text)) > 0 {
 		return nil, err
 	}
 	return text, nil

@@ -36,6 +36,16 @@ func TestAKeyFileIsReadBackAndNeverOverwritten(t *testing.T) {
 	}
 }
 
+func TestAFileWithoutAKeyIsCalledTheWrongFileWhateverItsMode(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "pbft.yaml")
+	if err := errors.Join(os.WriteFile(name, []byte("nodes: []\n"), 0o600), os.Chmod(name, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ReadKey(name); err == nil || !strings.Contains(err.Error(), "wrong file") {
+		t.Errorf("got %v, want an error that suspects the wrong file", err)
+	}
+}
+
 func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "k.pem")
 	if _, err := MakeKey(name); err != nil {
