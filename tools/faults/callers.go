@@ -190,7 +190,17 @@ func (c *trial) postPlain(ctx context.Context, to cluster.Caller, op operation) 
 	}
 	body, _ := json.Marshal(fields) // Marshalling these values cannot fail.
 
-	var answer struct{ Result []byte }
+	var answer struct {
+		Status string
+		Result []byte
+	}
 	err := c.Call(ctx, to, path, body, &answer)
+
+	// An operation that the application has refused was executed, and has a result like any other.
+	if failure, ok := errors.AsType[*cluster.HTTPError](err); ok {
+		if json.Unmarshal(failure.Body, &answer) == nil && answer.Status == "REFUSED" {
+			err = nil
+		}
+	}
 	return string(answer.Result), err
 }

@@ -29,6 +29,7 @@ type Caller struct {
 // An HTTPError is an answer with a status other than 200.
 type HTTPError struct {
 	Code int
+	Body []byte
 	text string
 }
 
@@ -64,7 +65,7 @@ func (c *Cluster) Call(ctx context.Context, from Caller, path string, body []byt
 		return err
 	case response.StatusCode != http.StatusOK:
 		return &HTTPError{
-			Code: response.StatusCode,
+			Code: response.StatusCode, Body: text,
 			text: fmt.Sprintf("%s: %s: %s", request.URL, response.Status, Tail(string(text))),
 		}
 	case wanted:
