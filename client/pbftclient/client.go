@@ -194,6 +194,7 @@ type Client struct {
 
 	conns       []*conn // the connections, by replica index
 	confirm     confirmation
+	gathering   gathering
 	closed      bool
 	arrived     chan struct{} // closed and replaced when a replica connects or the client learns about the cluster
 	settled     bool          // set once f+1 replicas agree on the limits and the cluster id

@@ -180,9 +180,9 @@ func (c *Client) expectsPrimary(now int64) bool {
 	return c.primaryOf(c.view).awaitsFirstStream() && now < c.pace.reachedAt+int64(confirmGrace)
 }
 
-// wakeTarget wakes the target's sender if any requests are queued.
+// wakeTarget wakes the target's sender if any requests are ready to be sent.
 func (c *Client) wakeTarget() {
-	if len(c.waiting) == 0 {
+	if len(c.waiting) == 0 || c.gathering.isOpen() {
 		return
 	}
 	if k, _ := c.target(); k != nil {

@@ -196,7 +196,8 @@ func (k *conn) fill(f *frame) (more, some bool) {
 	// New requests go to one replica only. If that is a backup, it is told that no other replica has them. A primary
 	// that the client is leaving gets none, because its successor would need them again.
 	target, isPrimary := c.target()
-	if target == k && k != c.streams.move.former && (isPrimary || !c.expectsPrimary(f.now)) {
+	takesNew := target == k && k != c.streams.move.former && (isPrimary || !c.expectsPrimary(f.now))
+	if takesNew && !c.gathering.isOpen() {
 		f.begin(!isPrimary, false)
 		c.pace.throttle.aim(k.index)
 		c.gatherQueues(f)

@@ -36,6 +36,7 @@ const (
 // A throttle holds new requests back while the cluster has no room for them.
 type throttle struct {
 	inFlight int // inFlight is the size in bytes of the sent requests that were neither answered nor refused.
+	requests int // requests is their number.
 	limit    int // limit is the maximum for inFlight, or 0 if there is none.
 	caution  int // caution is the number of bytes that must be answered before the limit grows quickly again.
 
@@ -100,6 +101,7 @@ func (c *Client) launched(r *slot, to int, now int64) {
 	r.overdue = false
 
 	p.throttle.inFlight += r.inFlight
+	p.throttle.requests++
 	r.ahead = p.throttle.inFlight
 }
 
@@ -107,10 +109,16 @@ func (c *Client) launched(r *slot, to int, now int64) {
 func (c *Client) landed(r *slot) int {
 	t := &c.pace.throttle
 	size := r.inFlight
+	if size == 0 {
+		return 0
+	}
+
 	t.inFlight -= size
+	t.requests--
 	r.inFlight = 0
 
-	if t.blocked && size > 0 {
+	c.reviewGathering()
+	if t.blocked {
 		t.blocked = false
 		c.wakeTarget()
 	}

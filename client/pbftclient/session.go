@@ -270,6 +270,7 @@ func (s *Session) enqueue(r *slot) {
 		return
 	}
 	r.queued = true
+	s.c.joinGathering(r)
 	s.show(r)
 
 	if len(s.queue) > 2*s.out.count+minSlots {
