@@ -116,18 +116,6 @@ func (d *Door) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 	}
 }
 
-// GRPCOptions returns the options with which the calls of unknown methods pass through the door too.
-func (d *Door) GRPCOptions() []grpc.ServerOption {
-	if d.o.Users == nil && d.o.AccessLog == nil {
-		return nil
-	}
-
-	return []grpc.ServerOption{grpc.UnknownServiceHandler(d.GuardStream(func(_ any, stream grpc.ServerStream) error {
-		method, _ := grpc.MethodFromServerStream(stream)
-		return status.Errorf(codes.Unimplemented, "unknown method %.200q", method)
-	}))}
-}
-
 // A streamWith is a stream with a context of its own.
 type streamWith struct {
 	grpc.ServerStream

@@ -15,14 +15,12 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pbft-go/pbft/client/door"
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/net/grpclimit"
 	"github.com/pbft-go/pbft/internal/wire"
 )
 
 const (
-	// workers is the number of goroutines that gRPC keeps for calls. Reusing them avoids growing a new stack for each
-	// call.
-	workers = 512
 	// The flow-control windows are static, because gRPC's estimate of the right size costs a ping for each read.
 	streamWindow     = 256 << 10
 	connectionWindow = 4 << 20
@@ -43,7 +41,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 		grpc.MaxConcurrentStreams(maxConnectionCalls),
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connectionWindow),
-		grpc.NumStreamWorkers(workers),
+		grpc.NumStreamWorkers(api.ProxyWorkers),
 		grpc.WaitForHandlers(true),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),

@@ -73,7 +73,6 @@ type Door interface {
 	AdmitRequest(w http.ResponseWriter, r *http.Request) (_ context.Context, release func(), _ error)
 	GuardUnary(grpc.MethodHandler) grpc.MethodHandler
 	GuardStream(grpc.StreamHandler) grpc.StreamHandler
-	GRPCOptions() []grpc.ServerOption
 }
 
 // noDoor is the Door of a replica, which has a port of its own.
@@ -83,7 +82,6 @@ func (noDoor) Stopping() bool                                      { return fals
 func (noDoor) Protects(*http.Request) bool                         { return false }
 func (noDoor) GuardUnary(h grpc.MethodHandler) grpc.MethodHandler  { return h }
 func (noDoor) GuardStream(h grpc.StreamHandler) grpc.StreamHandler { return h }
-func (noDoor) GRPCOptions() []grpc.ServerOption                    { return nil }
 
 func (noDoor) AdmitRequest(_ http.ResponseWriter, r *http.Request) (context.Context, func(), error) {
 	return r.Context(), func() {}, nil

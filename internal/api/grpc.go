@@ -31,6 +31,9 @@ const messageBytes = 4 << 20
 // session stream holds at least one block, which may have many large results.
 const MaxResponse = 33 << 20
 
+// ProxyWorkers is the number of goroutines that a proxy keeps for gRPC calls. A new one would grow its stack each time.
+const ProxyWorkers = 512
+
 // largeMethods lists the methods whose requests may be as large as a batch.
 var largeMethods = []string{
 	pbftv1.CompatService_Order_FullMethodName,
@@ -47,8 +50,11 @@ var largeMethods = []string{
 func IsLarge(method string) bool { return slices.Contains(largeMethods, method) }
 
 func (s *Server) newGRPC() *grpc.Server {
-	options := slices.Concat(wire.ServerOptions(s.maxMessage), grpclimit.ServerOptions(), s.door.GRPCOptions())
+	options := slices.Concat(wire.ServerOptions(s.maxMessage), grpclimit.ServerOptions())
 	options = append(options, grpc.MaxSendMsgSize(max(MaxResponse, s.maxMessage)))
+	if !s.isReplica() {
+		options = append(options, grpc.NumStreamWorkers(ProxyWorkers))
+	}
 	if s.o.Methods != nil {
 		options = append(options, grpc.UnknownServiceHandler(s.door.GuardStream(func(_ any, ss grpc.ServerStream) error {
 			method, _ := grpc.MethodFromServerStream(ss)

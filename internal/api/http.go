@@ -1,10 +1,8 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"maps"
 	"math"
 	"mime"
@@ -256,18 +254,13 @@ func (h *httpHandler) serveRoute(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	u := *r.URL
-	u.RawPath = escaped
-	call := r.WithContext(r.Context()) // Modify a copy, because net/http still uses the original.
-	call.URL = &u
-	call.Method = rt.method
-	h.serveCall(w, call, &rt)
+	h.serveCall(w, r, &rt, escaped)
 }
 
 // serveCall reads the body and makes the call. The generated code logs each unknown Content-Type and each failed write,
 // which would let clients fill the log. serveCall therefore always sets the type to application/json, and hides write
 // errors.
-func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *route) {
+func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *route, escaped string) {
 	// A POST is checked before its body is read. A GET has none, so its check is left to the service method.
 	checked := ""
 	if r.Method == http.MethodPost {
@@ -296,17 +289,15 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 	defer load.Release()
 	ctx = withLoad(WithCaller(withKeyHeaders(ctx, w, r), who.Name), load)
 
+	var body *wire.Body
 	if r.Method == http.MethodPost {
-		body, ok := h.admitBody(w, r, rt, load)
+		text, ok := h.admitBody(w, r, rt, load)
 		if !ok {
 			return
 		}
 
-		content := io.NopCloser(bytes.NewReader(body))
-		if rt.object {
-			ctx, content = withObjects(ctx, content)
-		}
-		r.Body = &wire.Body{ReadCloser: content}
+		body = &wire.Body{ReadCloser: http.NoBody, Text: text, TakesObject: rt.object}
+		ctx = context.WithValue(ctx, bodyKey{}, body)
 	}
 
 	ctx, release, err := h.s.untilDismissed(ctx, rt.rpc)
@@ -316,8 +307,15 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 	}
 	defer release()
 
-	r.Header.Set("Content-Type", "application/json")
-	h.s.calls.ServeHTTP(&quiet{ResponseWriter: w, load: load, query: r.Method == http.MethodGet}, r.WithContext(ctx))
+	call := r.WithContext(ctx) // Modify a copy, because net/http still uses the original.
+	call.Method = rt.method
+	call.URL = new(*r.URL)
+	call.URL.RawPath = escaped
+	call.Header.Set("Content-Type", "application/json")
+	if body != nil {
+		call.Body = body
+	}
+	h.s.calls.ServeHTTP(&quiet{ResponseWriter: w, load: load, query: body == nil}, call)
 }
 
 // admitBody reads the body of a POST, or responds with an error.

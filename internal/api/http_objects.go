@@ -4,32 +4,18 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"io"
 
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/wire"
 )
 
 // A caller of /request or /read may give its operation as a JSON object, and then gets a result that is an object as
 // one too. The services see only text: package wire converts the operation, and this file converts the result.
 
-// An objectBody is the body of a route that accepts an object as its data.
-type objectBody struct {
-	io.ReadCloser
-	took bool
-}
-
-// TookObject is called by the decoder of package wire.
-func (b *objectBody) TookObject() { b.took = true }
-
-type objectBodyKey struct{}
-
-// withObjects returns a body that accepts an object, and a context in which resultAsObject can find it.
-func withObjects(ctx context.Context, body io.ReadCloser) (context.Context, io.ReadCloser) {
-	b := &objectBody{ReadCloser: body}
-	return context.WithValue(ctx, objectBodyKey{}, b), b
-}
+// bodyKey is the key of a call's *wire.Body in its context.
+type bodyKey struct{}
 
 // An objectResponse is a response whose result is to be written as an object.
 type objectResponse struct {
@@ -39,7 +25,7 @@ type objectResponse struct {
 
 // resultAsObject implements runtime.ForwardResponseRewriter. It leaves any other result, such as an error, a string.
 func resultAsObject(ctx context.Context, response proto.Message) (any, error) {
-	if body, _ := ctx.Value(objectBodyKey{}).(*objectBody); body == nil || !body.took {
+	if body, _ := ctx.Value(bodyKey{}).(*wire.Body); body == nil || !body.TookObject {
 		return response, nil
 	}
 

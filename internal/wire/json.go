@@ -38,10 +38,14 @@ func (e *FieldError) Error() string {
 	return e.Field + ": " + e.Description
 }
 
-// Body is a request body that remembers its decoding error. The generated handlers keep only the text of that error, so
-// a caller that also needs the name of the field passes a *Body.
+// Body is a request body that has been read already, and that the decoder takes without a copy. It remembers what the
+// decoder has found, because the generated handlers keep only the message, or the text of the error.
 type Body struct {
-	io.ReadCloser
+	io.ReadCloser // ReadCloser is only for the generated handlers, which may drain it.
+
+	Text []byte
+	// TakesObject lets the field "data" be an object, and TookObject reports that it was one.
+	TakesObject, TookObject bool
 	// Err is nil if the body is valid or has not been decoded yet.
 	Err *FieldError
 }
@@ -60,38 +64,37 @@ func (Marshaler) Marshal(v any) ([]byte, error) {
 }
 
 // Unmarshal implements runtime.Marshaler. v must be a message.
-func (Marshaler) Unmarshal(b []byte, v any) error { return unmarshal(b, v, nil) }
+func (Marshaler) Unmarshal(b []byte, v any) error { return (&Body{Text: b}).decode(v) }
 
-func unmarshal(b []byte, v any, objects objectTaker) error {
+func (b *Body) decode(v any) error {
 	m, ok := v.(proto.Message)
 	if !ok {
 		return fmt.Errorf("json: cannot decode into %T, which is not a protobuf message", v)
 	}
 	proto.Reset(m)
 
-	r := newJSONReader(b)
-	r.objects = objects
-	return r.read(m.ProtoReflect())
+	r := newJSONReader(b.Text)
+	r.body = b
+	err := r.read(m.ProtoReflect())
+	if err != nil {
+		errors.As(err, &b.Err)
+	}
+	return err
 }
 
 // NewDecoder implements runtime.Marshaler. The decoder reads r to its end: an empty
 // body is an error, and so is anything after the message.
-func (Marshaler) NewDecoder(r io.Reader) runtime.Decoder {
+func (m Marshaler) NewDecoder(r io.Reader) runtime.Decoder {
+	if body, ok := r.(*Body); ok {
+		return runtime.DecoderFunc(body.decode)
+	}
+
 	return runtime.DecoderFunc(func(v any) error {
 		b, err := io.ReadAll(r)
 		if err != nil {
 			return err
 		}
-
-		body, isBody := r.(*Body)
-		if !isBody {
-			return unmarshal(b, v, nil)
-		}
-
-		objects, _ := body.ReadCloser.(objectTaker)
-		err = unmarshal(b, v, objects)
-		errors.As(err, &body.Err)
-		return err
+		return m.Unmarshal(b, v)
 	})
 }
 

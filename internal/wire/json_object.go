@@ -13,9 +13,6 @@ import (
 // This file turns an object in the field "data" into the text of an operation. An idempotency key belongs to that text,
 // and a repeat may reach a server of another release, so the form that docs/encoding.md defines must never change.
 
-// An objectTaker is a reader in a Body that accepts an object as "data". It is told if it has got one.
-type objectTaker interface{ TookObject() }
-
 // These limits bound the work for one object.
 const (
 	maxObjectDepth  = 16
@@ -36,7 +33,7 @@ func (r *jsonReader) objectAsText(
 	}
 
 	m.Set(fd, protoreflect.ValueOfString(string(text)))
-	r.objects.TookObject()
+	r.body.TookObject = true
 	return nil
 }
 

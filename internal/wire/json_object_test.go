@@ -1,19 +1,11 @@
 package wire
 
 import (
-	"io"
 	"strings"
 	"testing"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
-
-type takingBody struct {
-	io.ReadCloser
-	took bool
-}
-
-func (b *takingBody) TookObject() { b.took = true }
 
 func TestTheTextOfAnObjectIsFrozen(t *testing.T) {
 	for data, want := range map[string]string{
@@ -31,16 +23,16 @@ func TestTheTextOfAnObjectIsFrozen(t *testing.T) {
 		`{"a":` + strings.Repeat("[", 16):       "data: is nested more than 16 deep; put such an operation into a string",
 		`{"a":[` + strings.Repeat("0,", 20_000): "data: has more than 20000 values; put so large an operation into a string",
 	} {
-		body := &takingBody{ReadCloser: io.NopCloser(strings.NewReader(`{"data":` + data + `}`))}
+		body := &Body{Text: []byte(`{"data":` + data + `}`), TakesObject: true}
 		var in pbftv1.OrderRequest
-		err := Marshaler{}.NewDecoder(&Body{ReadCloser: body}).Decode(&in)
+		err := Marshaler{}.NewDecoder(body).Decode(&in)
 
 		got := in.GetData()
 		if err != nil {
 			got = err.Error()
 		}
-		if got != want || body.took != (err == nil) {
-			t.Errorf("%.100s\n got %s (taken: %t)\nwant %s", data, got, body.took, want)
+		if got != want || body.TookObject != (err == nil) {
+			t.Errorf("%.100s\n got %s (taken: %t)\nwant %s", data, got, body.TookObject, want)
 		}
 	}
 }

@@ -24,8 +24,8 @@ type jsonReader struct {
 	src []byte
 	dec *json.Decoder
 
-	objects objectTaker // objects is nil unless the field "data" may be an object.
-	values  int         // values counts the values that have been read within that object.
+	body   *Body
+	values int // values counts the values that have been read within that object.
 }
 
 func newJSONReader(src []byte) *jsonReader {
@@ -193,7 +193,7 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 	if fd.IsList() {
 		return r.list(path, t, fd, m)
 	}
-	if _, isString := t.(string); !isString && r.objects != nil && path == "data" {
+	if _, isString := t.(string); !isString && r.body.TakesObject && path == "data" {
 		return r.objectAsText(path, t, fd, m)
 	}
 

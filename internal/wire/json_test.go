@@ -3,7 +3,6 @@ package wire
 import (
 	"bytes"
 	"errors"
-	"io"
 	"math"
 	"slices"
 	"strings"
@@ -250,12 +249,12 @@ func TestJSONBoolAcceptsOnlyTrueAndFalse(t *testing.T) {
 }
 
 func TestBodyRemembersTheFieldError(t *testing.T) {
-	body := &Body{ReadCloser: io.NopCloser(strings.NewReader(`{"id":["x"]}`))}
+	body := &Body{Text: []byte(`{"id":["x"]}`)}
 	err := Marshaler{}.NewDecoder(body).Decode(new(pbftv1.OrderRequest))
 	if err == nil || body.Err == nil || body.Err.Field != "id[0]" || body.Err.Error() != err.Error() {
 		t.Errorf("Decode returned %v and Body.Err is %v, want both to be the error for id[0]", err, body.Err)
 	}
-	body = &Body{ReadCloser: io.NopCloser(strings.NewReader(`{}`))}
+	body = &Body{Text: []byte(`{}`)}
 	if err := (Marshaler{}).NewDecoder(body).Decode(new(pbftv1.OrderRequest)); err != nil || body.Err != nil {
 		t.Errorf("Decode returned %v and Body.Err is %v, want both to be nil", err, body.Err)
 	}
