@@ -53,9 +53,10 @@
 // # Connections
 //
 // A Client starts with a stream to every replica. All of its sessions share these streams, and requests that
-// are waiting at the same time are sent together. A request goes to the primary first, and to all replicas if
-// the primary appears to have lost it. One replica sends the full results, and the others send one digest per
-// batch. If that replica is slow or fails, another one takes over.
+// are waiting at the same time are sent together. While many are unanswered, new ones gather for up to 30 ms.
+// A request goes to the primary first, and to all replicas if the primary appears to have lost it. One replica
+// sends the full results, and the others send one digest per batch. If that replica is slow or fails, another
+// one takes over.
 //
 // When a cluster has many clients with few requests in flight each, a Client keeps only its stream to the
 // primary, and the other replicas vouch for the results through that stream; see [Streams].
