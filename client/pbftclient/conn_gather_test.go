@@ -87,13 +87,13 @@ func TestWritesGatherWhileMoreAreUnanswered(t *testing.T) {
 		event func(x *stepCluster)
 		want  int
 	}{
-		"one too few join":           {want: 0, event: func(x *stepCluster) { x.place(6) }},
-		"as many join":               {want: 10, event: func(x *stepCluster) { x.place(7) }},
-		"the others are answered":    {want: 3, event: answer},
-		"nothing is answered":        {want: 3, event: func(*stepCluster) { time.Sleep(maxGathering) }},
-		"a lock is renewed":          {want: 4, event: func(x *stepCluster) { start(x, true, "renew") }},
-		"they fill a message":        {want: 4, event: func(x *stepCluster) { start(x, false, strings.Repeat("x", maxFrame)) }},
-		"another must be sent again": {want: 4, event: func(x *stepCluster) { x.s.onRefusal(x.c.conns[0], &refusal, nil) }},
+		"one too few join":        {want: 0, event: func(x *stepCluster) { x.place(6) }},
+		"as many join":            {want: 10, event: func(x *stepCluster) { x.place(7) }},
+		"the others are answered": {want: 3, event: answer},
+		"nothing is answered":     {want: 3, event: func(*stepCluster) { time.Sleep(maxGathering) }},
+		"a lock is renewed":       {want: 4, event: func(x *stepCluster) { start(x, true, "renew") }},
+		"they fill a message":     {want: 4, event: func(x *stepCluster) { start(x, false, strings.Repeat("x", maxFrame)) }},
+		"another is refused":      {want: 4, event: func(x *stepCluster) { x.s.onRefusal(x.c.conns[0], &refusal, nil) }},
 	} {
 		withUnanswered(t, 10, func(x *stepCluster) {
 			x.place(3)

@@ -52,7 +52,7 @@ func IsLarge(method string) bool { return slices.Contains(largeMethods, method) 
 func (s *Server) newGRPC() *grpc.Server {
 	options := slices.Concat(wire.ServerOptions(s.maxMessage), grpclimit.ServerOptions())
 	options = append(options, grpc.MaxSendMsgSize(max(MaxResponse, s.maxMessage)))
-	if !s.isReplica() {
+	if s.o.Door != nil {
 		options = append(options, grpc.NumStreamWorkers(ProxyWorkers))
 	}
 	if s.o.Methods != nil {
