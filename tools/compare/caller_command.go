@@ -48,7 +48,7 @@ func (l *targetLoad) runCommand(ctx context.Context, key, value string) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 
 	_, err = l.execute(ctx, []string{"backup"}, []string{"snapshot", "save"}, filepath.Join(dir, "state"))
 	return err
