@@ -1,7 +1,7 @@
 # A cluster of four replicas on this machine, without keys. "pbftd --all" runs it.
 # Its application is "log", which only appends operations to a list and has no reads.
 # For a key-value store, create a cluster with "pbftd init DIR --app kv".
-# docs/configuration.md describes every key; only "nodes" is required.
+# docs/reference/configuration.md describes every key; only "nodes" is required.
 nodes:
     - host: localhost
       port: 30000

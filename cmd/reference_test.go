@@ -20,10 +20,10 @@ import (
 	pbftd "github.com/pbft-go/pbft/server/command"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/commands.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/commands.md")
 
 const (
-	referenceFile = "../docs/commands.md"
+	referenceFile = "../docs/reference/commands.md"
 	updateCommand = "go test ./cmd -update"
 )
 
@@ -102,7 +102,7 @@ func TestTheReferenceMatchesTheHelp(t *testing.T) {
 		}
 	}
 	if got, _ := os.ReadFile(referenceFile); string(got) != want {
-		t.Errorf("docs/commands.md is out of date: run %s", updateCommand)
+		t.Errorf("docs/reference/commands.md is out of date: run %s", updateCommand)
 	}
 }
 

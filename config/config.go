@@ -2,7 +2,7 @@
 // combinations, and reports each problem with its file, line, key and value.
 //
 // Replicas, clients and programs that embed a replica all read the same file, with [Load] or [Parse].
-// docs/configuration.md describes every key.
+// docs/reference/configuration.md describes every key.
 //
 // The packages in the folder internal need the configuration too, and must not import anything above them. The code is
 // therefore in [github.com/pbft-go/pbft/internal/cluster/config], which also documents the fields and methods.

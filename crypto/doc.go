@@ -6,5 +6,5 @@
 // a whole, such as a reply block or a bucket of state, are plain concatenations of their items. A digest is the
 // SHA-256 of tag || cluster ID || fields. Golden vectors in testdata pin these encodings; changing any of them
 // means a new protocol version.
-// docs/encoding.md specifies the encodings for other implementations.
+// docs/internals/encoding.md specifies the encodings for other implementations.
 package crypto

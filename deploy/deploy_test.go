@@ -248,8 +248,8 @@ func TestEveryAlertIsTestedAndDocumented(t *testing.T) {
 		if !strings.Contains(tests, `alertname="`+alert+`"`) {
 			t.Errorf("alerts_test.yml has no test for %s", alert)
 		}
-		if !strings.Contains(read(t, "../docs/metrics.md"), "| "+alert+" |") {
-			t.Errorf("docs/metrics.md does not list %s", alert)
+		if !strings.Contains(read(t, "../docs/reference/metrics.md"), "| "+alert+" |") {
+			t.Errorf("docs/reference/metrics.md does not list %s", alert)
 		}
 	}
 }

@@ -197,7 +197,7 @@ func followThePagesThatUseTheDemo(t *testing.T) {
 	s.run("cd " + demoDir.FindStringSubmatch(banner)[1])
 
 	pages := []string{
-		"retries.md", "kv.md", "locks.md", "numbers.md", "clients.md", "feeds.md", "history.md", "scripting.md",
+		"retries.md", "kv.md", "locks.md", "numbers.md", "clients.md", "feeds.md", "history.md", "reference/scripting.md",
 	}
 	for _, page := range pages {
 		s.follow(page, func(string) {})

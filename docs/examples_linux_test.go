@@ -216,7 +216,7 @@ func followTheTutorial(t *testing.T) {
 
 // followTheHelp takes the full help from commands.md, which another test keeps equal to it.
 func followTheHelp(t *testing.T) {
-	client, server, _ := strings.Cut(synopsis.ReplaceAllString(read(t, "commands.md"), ""), "\n## pbftd\n")
+	client, server, _ := strings.Cut(synopsis.ReplaceAllString(read(t, "reference/commands.md"), ""), "\n## pbftd\n")
 	s := newShell(t)
 	overview := synopsis.ReplaceAllString(s.run("pbftd --help"), "")
 	for _, example := range helpExample.FindAllString(overview+server, -1) {

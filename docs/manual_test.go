@@ -13,9 +13,7 @@ import (
 )
 
 var (
-	generatedPages = []string{"commands.md", "metrics.md"}
-	// pinnedInternals would be in the folder internals if released programs did not name their paths.
-	pinnedInternals = []string{"encoding.md", "log-format.md", "signing.md"}
+	generatedPages = []string{"reference/commands.md", "reference/metrics.md"}
 
 	// pastVersion matches the ways in which prose refers to an earlier release or to a particular version of the rules.
 	pastVersion = regexp.MustCompile(`(?i)` + strings.ReplaceAll(strings.Join([]string{
@@ -67,26 +65,24 @@ func TestMentionsOfPastVersionsAreFound(t *testing.T) {
 	}
 }
 
-// Only those who write a client from scratch need signing.md, and for them it is the task.
+// Whoever writes a client from scratch needs the formats, so signing.md may link to them.
 func TestNoPageForUsersLinksIntoTheInternals(t *testing.T) {
 	for _, page := range append(usersPages(t), generatedPages...) {
+		if page == "README.md" || page == "reference/signing.md" {
+			continue
+		}
 		for _, target := range linksOf(read(t, page)) {
-			name, _, _ := strings.Cut(target, "#")
-			if page != "README.md" && name != "signing.md" && isInternal(name) {
+			if strings.Contains(target, "internals/") {
 				t.Errorf("docs/%s links to %s: state what the user needs on the page itself", page, target)
 			}
 		}
 	}
 }
 
-func isInternal(page string) bool {
-	return path.Dir(page) == "internals" || slices.Contains(pinnedInternals, page)
-}
-
 // usersPages returns the pages that are neither internals nor generated references.
 func usersPages(t *testing.T) []string {
 	return slices.DeleteFunc(markdownFiles(t, "."), func(page string) bool {
-		return isInternal(page) || slices.Contains(generatedPages, page)
+		return path.Dir(page) == "internals" || slices.Contains(generatedPages, page)
 	})
 }
 

@@ -48,11 +48,11 @@ type families = map[string]*dto.MetricFamily
 func TestTheManualMatchesAScrape(t *testing.T) {
 	var metrics, ofProxy families
 	testport.Simulate(t, func(t *testing.T) { metrics, ofProxy = scrape(t), gatherProxy(t) })
-	page := read(t, "metrics.md")
+	page := read(t, "reference/metrics.md")
 	if want := withMetrics(page, metrics); *update {
-		check(t, os.WriteFile("metrics.md", []byte(want), 0o644))
+		check(t, os.WriteFile("reference/metrics.md", []byte(want), 0o644))
 	} else if page != want {
-		t.Error("docs/metrics.md differs from what a replica exports: run go test ./docs -update")
+		t.Error("docs/reference/metrics.md differs from what a replica exports: run go test ./docs -update")
 	}
 
 	maps.Copy(metrics, ofProxy)

@@ -300,7 +300,7 @@ func TestALaterFileVerifiesADatedReceiptWhileItHasEnoughSigners(t *testing.T) {
 		}
 
 		replaceKey(2)
-		wantVerdict(t, text, r.file, exitFailed, "docs/configuration.md")
+		wantVerdict(t, text, r.file, exitFailed, "docs/reference/configuration.md")
 	})
 }
 

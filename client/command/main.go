@@ -159,7 +159,7 @@ func (p *program) help() string {
 
 Notes:
 Commands that report something accept --json, and changes accept --dry-run; see
-docs/scripting.md. If something fails, see docs/troubleshooting.md.
+docs/reference/scripting.md. If something fails, see docs/troubleshooting.md.
 
 With -id and no command, this tool acts as the original client, a simple test of
 the JSON API. It listens for replies at the address of entry ID under clients in the

@@ -35,7 +35,7 @@ Everything that it shows is confirmed by f+1 replicas. It needs the read right.`
 		}),
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "also show past changes, and the proposals that are no longer open")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON (see docs/scripting.md)")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON (see docs/reference/scripting.md)")
 	return cmd
 }
 

@@ -109,7 +109,7 @@ func (c *Call) end(status string) {
 	}
 }
 
-// An entry is a line of the access log, as docs/metrics.md describes it.
+// An entry is a line of the access log, as docs/reference/metrics.md describes it.
 type entry struct {
 	Time         string  `json:"time"`
 	Caller       string  `json:"caller"`

@@ -12,7 +12,7 @@ type Problem struct {
 	Replica int
 
 	// Kind identifies the problem for programs, for example "no_quorum", "unreachable" or "equivocation".
-	// docs/scripting.md lists the kinds, and later releases may add more.
+	// docs/reference/scripting.md lists the kinds, and later releases may add more.
 	Kind string
 
 	// Text is a human-readable description of the problem, on one printable line. It may end with a quotation of the

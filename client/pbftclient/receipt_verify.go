@@ -23,7 +23,7 @@ import (
 //
 // The configuration may be older than the receipt, whose chain of proofs leads from the founding keys to its signers.
 // A newer configuration must still have the keys of f+1 signers, because retired keys may have been stolen. See
-// docs/configuration.md for seals and restores.
+// docs/reference/configuration.md for seals and restores.
 //
 // Replicas that have no vote yet, according to the chain or else to cfg.Joining, do not count, because any number of
 // them may be faulty in addition to f voters.

@@ -1,4 +1,4 @@
-# Alerts for pbft clusters. docs/metrics.md lists them, and alerts_test.yml tests them.
+# Alerts for pbft clusters. docs/reference/metrics.md lists them, and alerts_test.yml tests them.
 #
 # The alerts work whether Prometheus scrapes all replicas of a cluster or only your own. A faulty replica
 # can export any series, even ones named "up", and choose all their labels except job and instance. So:

@@ -150,12 +150,12 @@ func (s *Server) CheckEncoding(field string, r *request.Request) error {
 func (s *Server) CheckGroup(in *pbftv1.SubmitGroupRequest) (request.GroupView, error) {
 	if n := len(in.GetSignature()); n != request.GroupSignatureSize {
 		return request.GroupView{}, Invalid("signature", "has %d bytes, but must have the client's public key and its "+
-			"signature, %d bytes in all: see docs/signing.md", n, request.GroupSignatureSize)
+			"signature, %d bytes in all: see docs/reference/signing.md", n, request.GroupSignatureSize)
 	}
 
 	group, err := signedanswer.ParseGroup(in)
 	if err != nil {
-		return group, Invalid("group", "is malformed: %v; see docs/signing.md", err)
+		return group, Invalid("group", "is malformed: %v; see docs/reference/signing.md", err)
 	}
 	if group.Session == 0 { // In a look-up, 0 would match the requests of every session.
 		return group, Invalid("group", "has the session 0, but needs a random one: see docs/internals/answers.md")

@@ -14,7 +14,7 @@ import (
 
 // JSONFlag adds the flag --json to a command, and returns a pointer to its value.
 func JSONFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("json", false, "print the result as JSON (see docs/scripting.md)")
+	return cmd.Flags().Bool("json", false, "print the result as JSON (see docs/reference/scripting.md)")
 }
 
 // DryRunFlag adds the flag --dry-run to a command, and returns a pointer to its value.

@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/server/internal/offline"
 )
 
-// This file holds the output of the subcommands with --json, which docs/scripting.md describes.
+// This file holds the output of the subcommands with --json, which docs/reference/scripting.md describes.
 
 // reporting adds --json to each command. With that flag, the human-readable text that a command prints to p.stdout is
 // discarded, and standard output holds only the value that the command passes to emit.

@@ -236,7 +236,7 @@ func manual(t *testing.T, name string) string {
 
 func TestTheManualListsEveryFunctionWithItsParameters(t *testing.T) {
 	optional := strings.NewReplacer("=None", "?", "=False", "?", `=""`, "?", "default)", "default?)")
-	listed := optional.Replace(manual(t, "language.md"))
+	listed := optional.Replace(manual(t, "reference/language.md"))
 	for _, signature := range program.Signatures(program.Language) {
 		if !strings.Contains(listed, "| `pbft."+signature+"` |") {
 			t.Errorf("the table lacks pbft.%s", signature)

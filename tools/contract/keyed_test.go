@@ -81,7 +81,7 @@ func signWithKey(ctx context.Context, j *job, key string) answer {
 	}
 
 	a := j.replica().submit(ctx, []byte(signed.Request))
-	if strings.HasPrefix(a.Message, fmt.Sprint(http.StatusConflict, " ")) { // docs/signing.md says to sign another.
+	if strings.HasPrefix(a.Message, fmt.Sprint(http.StatusConflict, " ")) { // docs/reference/signing.md says to sign another.
 		a.Verdict = unknown
 	}
 	return a.confirming(key)

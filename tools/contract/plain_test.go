@@ -75,7 +75,7 @@ func (p plain) send(ctx context.Context, j *job) answer {
 	return a
 }
 
-// sign signs with the current key. It follows docs/signing.md instead of calling the code under test.
+// sign signs with the current key. It follows docs/reference/signing.md instead of calling the code under test.
 func (s *submission) sign(l *lab) error {
 	cfg, err := config.Load(l.Path("pbft.yaml"))
 	if err != nil {

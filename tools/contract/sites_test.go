@@ -70,7 +70,7 @@ var (
 	complaint = regexp.MustCompile(
 		`(?m)^.* level=(WARN|ERROR) .*$|^pbft_(peer_dissent|peer_equivocations|rejected_messages)_total\S* [^0].*$`)
 
-	// harmless matches the reasons for which the messages of correct peers are rejected too (docs/metrics.md).
+	// harmless matches the reasons for which the messages of correct peers are rejected too (docs/reference/metrics.md).
 	harmless = regexp.MustCompile(`reason="(stale_vote|outside_window|wrong_view|not_ready|unsolicited)"`)
 )
 

@@ -37,7 +37,7 @@ func TestARefusalCountsOnlyWhileTheProbeIsWaiting(t *testing.T) {
 }
 
 func TestTheProbeSignsLikeTheVectorInTheManual(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/signing.md")
+	manual, err := os.ReadFile("../../docs/reference/signing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,6 +48,6 @@ func TestTheProbeSignsLikeTheVectorInTheManual(t *testing.T) {
 	p := &probe{key: ed25519.NewKeyFromSeed(seed[:]), clusterID: id[:]}
 	got := hex.EncodeToString(p.sign(operation{Client: "alice", Number: 7, Op: "put colour green"}, 0))
 	if !strings.Contains(strings.Join(strings.Fields(string(manual)), ""), got) {
-		t.Errorf("the signature %s is not among the vectors of docs/signing.md", got)
+		t.Errorf("the signature %s is not among the vectors of docs/reference/signing.md", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // A condition returns the problem that it has found, or none. The text about a replica continues a sentence that begins
-// with the replica's name and address. Each kind of problem is also listed in docs/scripting.md.
+// with the replica's name and address. Each kind of problem is also listed in docs/reference/scripting.md.
 var (
 	clusterConditions = []func(*Cluster) Problem{
 		noQuorum, unconfirmed, noPrimary, noExecution, lowDisks, longWaits,

@@ -158,14 +158,14 @@ func TestTheManualListsEveryKindOfProblem(t *testing.T) {
 	source, err1 := os.ReadFile("conditions.go")
 	more, err3 := os.ReadFile("waits.go")
 	source = append(source, more...)
-	manual, err2 := os.ReadFile("../../../docs/scripting.md")
+	manual, err2 := os.ReadFile("../../../docs/reference/scripting.md")
 	found := regexp.MustCompile(`(?:problem\(|warning\(|Kind: )"(\w+)"`).FindAllSubmatch(source, -1)
 	if err := errors.Join(err1, err2, err3); err != nil || len(found) == 0 {
 		t.Fatalf("found %d kinds, with the error %v", len(found), err)
 	}
 	for _, match := range found {
 		if !strings.Contains(string(manual), "`"+string(match[1])+"`") {
-			t.Errorf("docs/scripting.md does not list the kind %s", match[1])
+			t.Errorf("docs/reference/scripting.md does not list the kind %s", match[1])
 		}
 	}
 }

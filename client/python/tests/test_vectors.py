@@ -46,7 +46,7 @@ class VectorTest(unittest.IsolatedAsyncioTestCase):
                         await verify(case)
 
     async def test_signatures_are_those_of_the_manual(self) -> None:
-        manual = re.sub(r"\s", "", (DOCS / "signing.md").read_text(encoding="utf-8"))
+        manual = re.sub(r"\s", "", (DOCS / "reference/signing.md").read_text(encoding="utf-8"))
         secret = Ed25519PrivateKey.from_private_bytes(bytes(range(32)))
         key, cluster = Key(format_key(secret.public_key()), secret.sign), bytes(range(0xA0, 0xC0))
         op = to_base64(b"put colour green")

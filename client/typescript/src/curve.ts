@@ -1,4 +1,4 @@
-// Ed25519 verification by the rules of ZIP 215, which the replicas use (docs/signing.md).
+// Ed25519 verification by the rules of ZIP 215, which the replicas use (docs/reference/signing.md).
 //
 // WebCrypto refuses some crafted signatures that these rules accept, and a faulty replica can leave one in the chain of
 // proofs for ever. This code runs only once WebCrypto has refused. Its inputs are public, so timing does not matter.

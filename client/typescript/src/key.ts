@@ -1,4 +1,4 @@
-// A client's key, and the tokens that prove it (docs/signing.md).
+// A client's key, and the tokens that prove it (docs/reference/signing.md).
 
 import { rawKey, tagged } from "./crypto.js";
 import { concat, fromBase64, toBase64, u64 } from "./encoding.js";

@@ -5,7 +5,7 @@
 /** By convention, this begins the result of an operation that the application has refused. */
 export const ERROR = "ERROR";
 
-// The replicas give these results to a request that is ordered as a read (docs/encoding.md).
+// The replicas give these results to a request that is ordered as a read (docs/internals/encoding.md).
 export const READ_MARK = "ERROR pbft read: ";
 export const READ_WRITES = `${READ_MARK}the operation would write`;
 export const READ_AGAIN = `${READ_MARK}the batch is full`;

@@ -1,4 +1,4 @@
-// Signs requests, as docs/signing.md defines it, and examines those that a program has stored.
+// Signs requests, as docs/reference/signing.md defines it, and examines those that a program has stored.
 
 import { digest, keyFromRaw, rawKey, tagged, verify } from "./crypto.js";
 import { concat, fromBase64, sized, toBase64, toBytes, toHex, u32, u64, u8 } from "./encoding.js";

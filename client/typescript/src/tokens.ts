@@ -1,4 +1,4 @@
-// Proves the client's key to replicas with tokens that serve many questions (docs/signing.md).
+// Proves the client's key to replicas with tokens that serve many questions (docs/reference/signing.md).
 
 import { rawKey } from "./crypto.js";
 import { type Key, signToken, TOKEN_LIFETIME } from "./key.js";

@@ -38,7 +38,7 @@ await test("only valid answers are accepted", async () => {
 });
 
 await test("signatures are those of the manual", async () => {
-  const manual = readFileSync("../../docs/signing.md", "utf8").replace(/\s/g, "");
+  const manual = readFileSync("../../docs/reference/signing.md", "utf8").replace(/\s/g, "");
   const value = (name: string) => manual.split(`${name}:`)[1]?.slice(0, 64) ?? "";
   const pkcs8 = toBase64(fromHex(`302e020100300506032b657004220420${value("seed")}`));
   const key = await parseKey(`-----BEGIN PRIVATE KEY-----\n${pkcs8}\n-----END PRIVATE KEY-----`);

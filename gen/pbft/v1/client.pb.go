@@ -169,7 +169,7 @@ type SubmitRequest struct {
 	// The URL to which each replica POSTs its reply. If it is empty, nothing is posted.
 	ReplyUrl string `protobuf:"bytes,7,opt,name=reply_url,json=replyUrl,proto3" json:"reply_url,omitempty"`
 	// The client's signature over a group that contains only this request, as defined in
-	// docs/signing.md.
+	// docs/reference/signing.md.
 	Signature []byte `protobuf:"bytes,8,opt,name=signature,proto3" json:"signature,omitempty"`
 	// Asks for a receipt that f+1 replicas have signed.
 	Prove *bool `protobuf:"varint,9,opt,name=prove,proto3,oneof" json:"prove,omitempty"`
@@ -792,7 +792,7 @@ type Group struct {
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Requests with strictly increasing numbers.
 	Requests []*Request `protobuf:"bytes,2,rep,name=requests,proto3" json:"requests,omitempty"`
-	// The client's signature over the group's canonical bytes, as defined in docs/signing.md.
+	// The client's signature over the group's canonical bytes, as defined in docs/reference/signing.md.
 	Signature []byte `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
 	// Set if the client is sending this group to no other replica.
 	Alone bool `protobuf:"varint,4,opt,name=alone,proto3" json:"alone,omitempty"`
@@ -1676,7 +1676,7 @@ type BlockReply struct {
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
 	// The replica's view.
 	View uint64 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
-	// The digest of the block (docs/encoding.md). It is set only if results is empty.
+	// The digest of the block (docs/internals/encoding.md). It is set only if results is empty.
 	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The outcomes, in the order of the batch.
 	Results       []*Result `protobuf:"bytes,5,rep,name=results,proto3" json:"results,omitempty"`

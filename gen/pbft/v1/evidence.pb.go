@@ -165,7 +165,7 @@ type SignedStatement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The replica's index.
 	Replica uint32 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
-	// The canonical bytes that the signature covers (docs/encoding.md).
+	// The canonical bytes that the signature covers (docs/internals/encoding.md).
 	Signed []byte `protobuf:"bytes,2,opt,name=signed,proto3" json:"signed,omitempty"`
 	// The Ed25519 signature.
 	Signature     []byte `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`

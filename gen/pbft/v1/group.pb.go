@@ -26,7 +26,7 @@ const (
 // SubmitGroupRequest is a signed group of operations.
 type SubmitGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The bytes that the client has signed, from the client id on (docs/signing.md). The requests must
+	// The bytes that the client has signed, from the client id on (docs/reference/signing.md). The requests must
 	// be operations, with or without an idempotency key, and have no reply URL.
 	Group []byte `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// The client's public key, followed by its signature.

@@ -3213,7 +3213,7 @@ type FetchPieces struct {
 	// The offset at which to start in the first piece, in bytes.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Fingerprints of the entries that the sender already has in each bucket, encoded as
-	// docs/encoding.md describes. It may be empty, and holds at most 64 KiB.
+	// docs/internals/encoding.md describes. It may be empty, and holds at most 64 KiB.
 	Prints []byte `protobuf:"bytes,5,opt,name=prints,proto3" json:"prints,omitempty"`
 	// The last batch for which the sender already has the outcomes of the clients' requests, or 0 to
 	// ask for all outcomes.

@@ -2,7 +2,7 @@
 // values and their combinations, and reports each problem with its file, line, key and value.
 //
 // Replicas, clients and programs that embed a replica all read the same file, with [Load] or [Parse].
-// docs/configuration.md describes every key.
+// docs/reference/configuration.md describes every key.
 //
 // Some values must be the same on all replicas; [Config.Agreed] lists them. Together with the replicas' addresses,
 // they make up the shared values ([Config.Shared]), which an administrator can change while the cluster runs. All
@@ -76,7 +76,7 @@ type Config struct {
 
 	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of the application's
 	// rules. A file without rules_version stands for the rules of the earliest clusters, but never founds a cluster with
-	// those (docs/configuration.md).
+	// those (docs/reference/configuration.md).
 	RulesVersion uint64
 	AppVersion   uint64
 

@@ -11,10 +11,10 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-var update = flag.Bool("update", false, "write the table of keys into docs/configuration.md")
+var update = flag.Bool("update", false, "write the table of keys into docs/reference/configuration.md")
 
 const (
-	referenceName  = "../../../docs/configuration.md"
+	referenceName  = "../../../docs/reference/configuration.md"
 	referenceBegin = "<!-- keys: go test ./internal/cluster/config -update -->\n"
 	referenceEnd   = "<!-- end of keys -->\n"
 )
@@ -22,7 +22,7 @@ const (
 // referenceRow matches a row of a table of keys; the last cell is the key's meaning.
 var referenceRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\|.*\\| (.*) \\|$")
 
-// TestTheReferenceHasEveryKey compares the table in docs/configuration.md with the table of keys. Each key's
+// TestTheReferenceHasEveryKey compares the table in docs/reference/configuration.md with the table of keys. Each key's
 // description must begin with its note. Any further sentences are written by hand, and -update preserves them.
 func TestTheReferenceHasEveryKey(t *testing.T) {
 	text, err := os.ReadFile(referenceName)

@@ -46,7 +46,7 @@ func MakeToken(key ed25519.PrivateKey, cluster crypto.ClusterID, replica crypto.
 	return token
 }
 
-// SignToken returns the text of a token, as docs/signing.md defines it.
+// SignToken returns the text of a token, as docs/reference/signing.md defines it.
 func SignToken(
 	ctx context.Context, key Signer, cluster crypto.ClusterID, replica crypto.PublicKey, expires time.Time,
 ) (string, error) {
@@ -100,7 +100,7 @@ func (t *Token) VerifyWith(
 	verify func(crypto.PublicKey, crypto.ClusterID, crypto.Tag, []byte, []byte) error, cluster crypto.ClusterID,
 ) error {
 	if verify(t.Client, cluster, tagToken, t.raw[:tokenSigned], t.raw[tokenSigned:]) != nil {
-		return fmt.Errorf("the token's signature is not valid for the cluster %x: see docs/signing.md", cluster[:])
+		return fmt.Errorf("the token's signature is not valid for the cluster %x: see docs/reference/signing.md", cluster[:])
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// The encodings in this file are replicated state (docs/encoding.md).
+// The encodings in this file are replicated state (docs/internals/encoding.md).
 
 // A Code says why an attempt was not executed.
 type Code uint8

@@ -1,6 +1,6 @@
 // Package request defines what clients submit and what they get back: groups of requests, blocks of results, and
 // administrative operations. Clients and replicas hash and sign these values in the canonical encoding of package
-// crypto (docs/encoding.md).
+// crypto (docs/internals/encoding.md).
 //
 // # Files
 //

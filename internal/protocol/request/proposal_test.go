@@ -10,7 +10,7 @@ import (
 func TestTheIDOfAProposalIsAsDocumented(t *testing.T) {
 	p := Proposal{Serial: 7, Author: Key{1}, Op: []byte("op"), State: ProposalOpen, Approvals: []Key{{1}, {2}},
 		CreatedUS: 5}
-	// The id was computed from docs/encoding.md, without this package.
+	// The id was computed from docs/internals/encoding.md, without this package.
 	const want = "1e34f0961aa38052c635423de0466fceae732f92907d82a5a45bcc06ca1961e7"
 	if id, err := ParseProposalID(" " + want + "\n"); err != nil || p.ID() != id {
 		t.Errorf("the id is %s, want %s: %v", p.ID(), want, err)

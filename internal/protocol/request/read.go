@@ -7,7 +7,7 @@ import (
 )
 
 // A request of KindRead changes nothing, and has the status OK whether or not the application answers it. A refusal is
-// therefore part of the result, where replies and receipts authenticate it like any value (docs/encoding.md).
+// therefore part of the result, where replies and receipts authenticate it like any value (docs/internals/encoding.md).
 
 // HasRead reports whether a group has a request of KindRead.
 func HasRead(g *GroupView) bool {

@@ -17,7 +17,7 @@ import (
 //
 // The session that a caller supplies is the named session. The replicas store the signed session, which is derived
 // from the named one and the operation, except on a stream, where the two are equal, and in a call of
-// SubmitGroup, where it depends only on the named one. See docs/signing.md.
+// SubmitGroup, where it depends only on the named one. See docs/reference/signing.md.
 
 // NewSession returns a random named session. It has 32 bits, because a signed session has room for no more.
 func NewSession() uint64 { return 1 + rand.Uint64N(math.MaxUint32) }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestAReportOfAWaitKeepsItsEncodingAndIsNoTime(t *testing.T) {
-	const sample = 0x7ff9000000000ed8 // This is the example in docs/encoding.md.
+	const sample = 0x7ff9000000000ed8 // This is the example in docs/internals/encoding.md.
 	if got := EncodeWait(3800 * time.Millisecond); got != sample || !math.IsNaN(math.Float64frombits(got)) {
 		t.Errorf("3.8 s is encoded as %#x, want the NaN %#x", got, uint64(sample))
 	}

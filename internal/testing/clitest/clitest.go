@@ -14,7 +14,7 @@ import (
 )
 
 // RequireFlag fails the test for each command below root that lacks the flag and is not among the exceptions. An
-// exception is a command's path without the program's name. The test also fails for a command that docs/scripting.md
+// exception is a command's path without the program's name. The test also fails for a command that docs/reference/scripting.md
 // omits.
 func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...string) {
 	t.Helper()
@@ -32,7 +32,7 @@ func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...s
 			case has && excepted:
 				t.Errorf("the command %q has --%s, so it should not be listed as an exception", path, flag)
 			case has && !strings.Contains(page, " "+path+"`"):
-				t.Errorf("docs/scripting.md does not mention the command %q", path)
+				t.Errorf("docs/reference/scripting.md does not mention the command %q", path)
 			}
 
 			walk(cmd, path+" ")
@@ -42,7 +42,7 @@ func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...s
 }
 
 // Decode returns the JSON values in a command's standard output. It fails the test unless there is at least one value,
-// each value is on a line of its own, and docs/scripting.md names every key.
+// each value is on a line of its own, and docs/reference/scripting.md names every key.
 func Decode(t *testing.T, stdout string) (values []any) {
 	t.Helper()
 	page := readPage(t)
@@ -82,7 +82,7 @@ func requireDocumented(t *testing.T, page string, v any) {
 	case map[string]any:
 		for key, value := range v { //maporder: each by itself
 			if !strings.Contains(page, "`"+key+"`") {
-				t.Errorf("docs/scripting.md does not document the key %q", key)
+				t.Errorf("docs/reference/scripting.md does not document the key %q", key)
 			}
 			if !slices.Contains([]string{"status", "settings", "config"}, key) { // Other pages document their contents.
 				requireDocumented(t, page, value)
@@ -91,9 +91,9 @@ func requireDocumented(t *testing.T, page string, v any) {
 	}
 }
 
-// pagePath is the absolute path of docs/scripting.md, as seen from client/command and server/command. It is determined
+// pagePath is the absolute path of docs/reference/scripting.md, as seen from client/command and server/command. It is determined
 // before any test changes the directory.
-var pagePath, _ = filepath.Abs("../../docs/scripting.md")
+var pagePath, _ = filepath.Abs("../../docs/reference/scripting.md")
 
 func readPage(t *testing.T) string {
 	t.Helper()

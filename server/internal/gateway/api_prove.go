@@ -298,7 +298,7 @@ func (s *Server) mayAskKey(ctx context.Context, in *pbftv1.ProveRequest) error {
 		return api.Invalid("subject", "%v", rules.ErrNoKeys)
 	case s.auth == nil || scope == "":
 		return api.Invalid("op", "must be the digest of an idempotency key followed by the name that owns it, "+
-			"in a cluster whose clients have keys: see docs/signing.md")
+			"in a cluster whose clients have keys: see docs/reference/signing.md")
 	}
 	return s.maySee(ctx, scope)
 }

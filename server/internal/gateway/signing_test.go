@@ -30,7 +30,7 @@ type vector map[string]string
 
 func readVectors(t *testing.T) (all []vector) {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/signing.md")
+	page, err := os.ReadFile("../../../docs/reference/signing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func readVectors(t *testing.T) (all []vector) {
 		all = append(all, v)
 	}
 	if len(all) != 5 {
-		t.Fatalf("docs/signing.md has %d blocks of vectors, want 5", len(all))
+		t.Fatalf("docs/reference/signing.md has %d blocks of vectors, want 5", len(all))
 	}
 	return all
 }
@@ -71,7 +71,7 @@ func (v vector) message(t *testing.T, name string, m proto.Message) {
 	}
 }
 
-// TestTheVectorsOfTheManualAreWhatAReplicaAccepts passes the messages in docs/signing.md through the code that admits
+// TestTheVectorsOfTheManualAreWhatAReplicaAccepts passes the messages in docs/reference/signing.md through the code that admits
 // requests. That way it also checks what the page says about defaults and sessions.
 func TestTheVectorsOfTheManualAreWhatAReplicaAccepts(t *testing.T) {
 	vectors := readVectors(t)

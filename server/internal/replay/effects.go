@@ -11,7 +11,7 @@ import (
 )
 
 // The effects of a batch are recorded on the hot path and stay in memory until the next save, so
-// their encoding (docs/log-format.md) is compact. Most applications store a part of the operation and
+// their encoding (docs/internals/log-format.md) is compact. Most applications store a part of the operation and
 // give most operations the same result. Neither is copied: the log has the operations already.
 
 // The kinds of entries in storage.Effects.Data.

@@ -271,7 +271,7 @@ type frame struct {
 	at, size int64
 }
 
-// frames finds the frames of the log by their headers (see docs/log-format.md).
+// frames finds the frames of the log by their headers (see docs/internals/log-format.md).
 func (d *disk) frames() (list []frame) {
 	const header = 64
 	names, _ := d.files.List(logDir)

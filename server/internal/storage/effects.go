@@ -27,7 +27,7 @@ const (
 type Effects struct {
 	N     uint64
 	Batch crypto.Digest // Batch is the digest of the batch.
-	Data  []byte        // Data is encoded as docs/log-format.md describes.
+	Data  []byte        // Data is encoded as docs/internals/log-format.md describes.
 }
 
 // WriteEffects durably replaces the saved effects of the directory. An empty list removes them.

@@ -1,4 +1,4 @@
-"""The canonical encoding of docs/encoding.md, and conversions between bytes and text."""
+"""The canonical encoding of docs/internals/encoding.md, and conversions between bytes and text."""
 
 import binascii
 

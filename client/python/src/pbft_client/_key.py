@@ -1,4 +1,4 @@
-"""A client's key, and the tokens that prove it (docs/signing.md)."""
+"""A client's key, and the tokens that prove it (docs/reference/signing.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds out which request has executed the operation of an idempotency key (docs/signing.md)."""
+"""Finds out which request has executed the operation of an idempotency key (docs/reference/signing.md)."""
 
 import hashlib
 import re

@@ -7,7 +7,7 @@ import re
 
 ERROR = b"ERROR"  # By convention, this begins the result of an operation that the application has refused.
 
-# The replicas give these results to a request that is ordered as a read (docs/encoding.md).
+# The replicas give these results to a request that is ordered as a read (docs/internals/encoding.md).
 READ_MARK = b"ERROR pbft read: "
 READ_WRITES = READ_MARK + b"the operation would write"
 READ_AGAIN = READ_MARK + b"the batch is full"

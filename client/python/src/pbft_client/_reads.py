@@ -1,4 +1,4 @@
-"""The results of requests that are ordered as reads, as docs/encoding.md defines them."""
+"""The results of requests that are ordered as reads, as docs/internals/encoding.md defines them."""
 
 import json
 from contextlib import suppress

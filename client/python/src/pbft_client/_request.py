@@ -1,4 +1,4 @@
-"""Signs requests, as docs/signing.md defines it, and examines those that a program has stored."""
+"""Signs requests, as docs/reference/signing.md defines it, and examines those that a program has stored."""
 
 import re
 import secrets

@@ -1,4 +1,4 @@
-"""Proves a client's key to the replicas without a signature for each question (docs/signing.md)."""
+"""Proves a client's key to the replicas without a signature for each question (docs/reference/signing.md)."""
 
 import time
 from typing import NamedTuple

@@ -1,6 +1,6 @@
 // Package wal keeps the write-ahead log of a replica, which holds its votes and the bodies of the batches that it voted
 // for. Append writes records, and the next Open returns them in the same order. Section 5 of docs/internals/protocol.md
-// explains why no vote may be lost, and docs/log-format.md describes the format.
+// explains why no vote may be lost, and docs/internals/log-format.md describes the format.
 //
 // # Guarantees
 //
