@@ -58,13 +58,19 @@ check them with "` + p.names.Self + ` verify FILE". It needs the read right. See
 	return cmd
 }
 
+// evidenceJSON is the output of verify --json for valid evidence.
+type evidenceJSON struct {
+	Findings []findingJSON `json:"findings"`
+	Valid    bool          `json:"valid"`
+}
+
 // findingJSON says what one exhibit proves, in the output of verify --json.
 type findingJSON struct {
 	Replica    int    `json:"replica"`
 	Key        string `json:"key"`
 	Kind       string `json:"kind"`
 	Text       string `json:"text"`
-	Conclusive bool   `json:"conclusive"`
+	Conclusive bool   `json:"conclusive"` // Conclusive is false if something other than a fault could explain it.
 }
 
 // verifyEvidence prints what the exhibits prove. It fails unless there is one, and all are valid.
@@ -100,7 +106,7 @@ func (p *program) verifyEvidence(cfg *config.Config, x *pbftv1.Evidence, asJSON 
 		out = fmt.Appendf(out, "valid: %s\nkey: %s\n", proves, m.Key)
 	}
 	out = append(out, "This proves a fault, not intent: damaged data or a stolen key can cause it too.\n"...)
-	return p.report(asJSON, map[string]any{"valid": true, "findings": findings}, out)
+	return p.report(asJSON, evidenceJSON{Findings: findings, Valid: true}, out)
 }
 
 // warnOfDissent names the replicas that the command's clients have outvoted.

@@ -22,11 +22,16 @@ const postdating = 250 * time.Millisecond
 
 // datesJSON is what verify --json adds for a dated receipt.
 type datesJSON struct {
-	ExecutedBy  string `json:"executed_by"`
-	EarlyClocks string `json:"early_clocks,omitempty"` // EarlyClocks is what the clocks say, if that is too early.
-	Agreed      string `json:"agreed_time"`
-	UsualFrom   string `json:"usually_ordered_from"`
-	UsualUntil  string `json:"usually_ordered_until"`
+	// ExecutedBy is the time by which the request had certainly been executed.
+	ExecutedBy string `json:"executed_by"`
+	// EarlyClocks is what the signers' clocks say, if that is too early for the agreed time.
+	EarlyClocks string `json:"early_clocks,omitempty"`
+	// Agreed is the agreed time of the batch.
+	Agreed string `json:"agreed_time"`
+	// UsualFrom begins the range in which the request was probably ordered.
+	UsualFrom string `json:"usually_ordered_from"`
+	// UsualUntil ends that range, which assumes the two settings in your configuration.
+	UsualUntil string `json:"usually_ordered_until"`
 
 	MaxDrift          float64 `json:"assumed_max_drift_s"`
 	ViewChangeTimeout float64 `json:"assumed_view_change_timeout_s"`

@@ -105,10 +105,10 @@ type receiptJSON struct {
 	Kind      string  `json:"kind"`
 	Operation *string `json:"operation,omitempty"`
 	Base64    string  `json:"operation_base64"`
-	NoResult  bool    `json:"no_result,omitempty"`
+	NoResult  bool    `json:"no_result,omitempty"` // NoResult is true if the result is lost.
 	resultJSON
 
-	Organisation string `json:"organisation,omitempty"`
+	Organisation string `json:"organisation,omitempty"` // Organisation is set if the client's name proves it.
 }
 
 func receiptAsJSON(cfg *config.Config, r *pbftv1.Receipt, signers []int) receiptJSON {

@@ -16,8 +16,8 @@ import (
 
 // pageJSON is the part of verify's output that shows a page. Its lines are those that dump, mirror and list print.
 type pageJSON struct {
-	Covers string            `json:"covers"`
-	Lines  []json.RawMessage `json:"lines"`
+	Covers string            `json:"covers"` // Covers says which keys or positions the page covers.
+	Lines  []json.RawMessage `json:"lines"`  // Lines holds the lines that dump, mirror or list would print.
 }
 
 // pageIn returns the page that an answer proves, or nil if it has none.

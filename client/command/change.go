@@ -61,18 +61,28 @@ func defineMemberChange(cmd *cobra.Command) *changeOptions {
 
 // changeJSON is the output of every change with --json.
 type changeJSON struct {
-	Status    string   `json:"status"` // Status is done, waiting, unchanged, rejected, ordered or unknown.
-	DryRun    bool     `json:"dry_run"`
-	Changes   []string `json:"changes"`
-	Reason    string   `json:"reason,omitempty"`
-	Proposal  string   `json:"proposal,omitempty"`
-	Approvals int      `json:"approvals,omitempty"`
-	Needed    int      `json:"needed,omitempty"`
-	Epoch     uint64   `json:"epoch,omitempty"`
-	Replica   *int     `json:"replica,omitempty"`
+	// Status is "done", "unchanged" if there was nothing to do, "waiting" for approvals, "rejected", "ordered" or
+	// "unknown". An ordered change was accepted, but its epoch did not begin, or its program was not tried, in time.
+	Status string `json:"status"`
+	DryRun bool   `json:"dry_run"`
+	// Changes describes each difference.
+	Changes []string `json:"changes"`
+	// Reason says why the rules reject the change, or why a program has not become active.
+	Reason string `json:"reason,omitempty"`
+	// Proposal is the proposal's id.
+	Proposal string `json:"proposal,omitempty"`
+	// Approvals counts the approvals so far.
+	Approvals int `json:"approvals,omitempty"`
+	// Needed is the number of approvals at which the proposal takes effect.
+	Needed int `json:"needed,omitempty"`
+	// Epoch is the epoch in which the change takes effect.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Replica is the index of the affected replica.
+	Replica *int `json:"replica,omitempty"`
 	nameJSON
 	retryJSON
 
+	// Program is set if the change deploys one. A source that is already active is rejected.
 	Program *shownProgram `json:"program,omitempty"`
 }
 

@@ -303,14 +303,19 @@ func (p *program) grantsCommand() *cobra.Command {
 
 // grantJSON is an element of the output of grants --json.
 type grantJSON struct {
-	Name         string   `json:"name"`
-	Key          string   `json:"key"`
-	Rights       []string `json:"rights"`
-	ClientIDs    uint32   `json:"client_ids"`
-	Manager      string   `json:"manager,omitempty"`
-	Organisation string   `json:"organisation,omitempty"`
-	Own          bool     `json:"own,omitempty"`
-	Barred       bool     `json:"barred,omitempty"`
+	Name string `json:"name"`
+	Key  string `json:"key"`
+	// Rights is empty if the name has been revoked.
+	Rights []string `json:"rights"`
+	// ClientIDs is the number of client ids that the name may use.
+	ClientIDs uint32 `json:"client_ids"`
+	// Manager is the holder of the admin right who granted the name, and may change it.
+	Manager      string `json:"manager,omitempty"`
+	Organisation string `json:"organisation,omitempty"`
+	// Own is true if the organisation grants and revokes the name without a vote.
+	Own bool `json:"own,omitempty"`
+	// Barred is true if a vote has revoked such a name, so that only a vote can grant it again.
+	Barred bool `json:"barred,omitempty"`
 }
 
 func grantsAsJSON(all []pbftclient.GrantInfo) []grantJSON {

@@ -142,12 +142,15 @@ func (p *program) explain(cmd *cobra.Command, err error) {
 func (p *program) overview() cli.Overview {
 	return cli.Overview{
 		Intro: intro,
-		Everyday: []string{
-			"put", "get", "delete", "list", "submit", "mirror", "status", "ui", "serve", "grant", "member", "backup",
+		Main: []string{ // These are in the order in which a new team needs them.
+			"found", "grant", "program", "approve", "submit", "get", "list", "history", "mirror", "receipt", "verify",
+			"status", "backup",
 		},
 		Flags: []string{"config", "key"},
 		Notes: `Run the commands in the directory with the cluster's ` + defaultConfig + `, or name that
-file with -c. If something fails, see docs/troubleshooting.md.`,
+file with -c. To create a cluster, begin with "` + p.names.Other + ` --help".
+docs/first-application.md shows the main commands at work. If something fails,
+see docs/troubleshooting.md.`,
 	}
 }
 

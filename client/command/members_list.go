@@ -137,9 +137,12 @@ func membersTable(m *pbftclient.Membership, own int) []byte {
 
 // membersJSON is the output of member list --json.
 type membersJSON struct {
-	Epoch        uint64            `json:"epoch"`
-	BeginsAfter  uint64            `json:"begins_after"`
-	Pending      bool              `json:"pending"`
+	Epoch uint64 `json:"epoch"`
+	// BeginsAfter is the batch after which the epoch begins.
+	BeginsAfter uint64 `json:"begins_after"`
+	// Pending is true if the epoch has been ordered, but has not begun.
+	Pending bool `json:"pending"`
+	// Confirmed is true if a quorum has confirmed that these are the current members.
 	Confirmed    bool              `json:"confirmed"`
 	MaxFaulty    int               `json:"max_faulty"`
 	RulesVersion uint64            `json:"rules_version"`
@@ -148,8 +151,10 @@ type membersJSON struct {
 	Admins       []string          `json:"admins"`
 	AdminQuorum  int               `json:"admin_quorum"`
 	Settings     map[string]string `json:"settings"`
-	File         string            `json:"file,omitempty"`
+	// File holds the configuration that --file asks for.
+	File string `json:"file,omitempty"`
 
+	// Organisations maps the replicas' indexes and the administrators' keys to their organisations.
 	Organisations map[string]string `json:"organisations,omitempty"`
 }
 

@@ -44,9 +44,9 @@ type organisationsJSON struct {
 	Organisations []organisation `json:"organisations"`
 }
 
-// An organisation lists the members that have one owner. The name is empty for those that have none.
+// An organisation lists the members that have one owner.
 type organisation struct {
-	Name     string   `json:"name"`
+	Name     string   `json:"name"` // Name is empty for the members that belong to none.
 	Replicas []int    `json:"replicas"`
 	Admins   []string `json:"admins"`
 }

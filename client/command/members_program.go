@@ -17,7 +17,7 @@ import (
 func (p *program) programCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "program",
-		Short: "Deploy a program, or show its source",
+		Short: "Propose a program of shared rules, or show its source",
 		Long: `A cluster with the application "program" executes its operations with one file of
 Starlark, which the administrators deploy and replace (see docs/programs.md). A program
 is named by the SHA-256 of that file.`,

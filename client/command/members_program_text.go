@@ -34,12 +34,15 @@ const (
 
 // A shownProgram is a program prepared for display. It also defines the format of --json.
 type shownProgram struct {
-	SHA256     string  `json:"sha256"`
-	Language   *uint64 `json:"language,omitempty"` // Language is nil if it is unknown.
-	Text       *string `json:"source,omitempty"`
-	Source     []byte  `json:"source_base64"`
-	Replaces   string  `json:"replaces,omitempty"`
-	Difference string  `json:"difference,omitempty"` // Difference is escaped, and is only meant for people.
+	SHA256 string `json:"sha256"`
+	// Language is the version of the language, if that is known.
+	Language *uint64 `json:"language,omitempty"`
+	Text     *string `json:"source,omitempty"`
+	Source   []byte  `json:"source_base64"`
+	// Replaces is the SHA-256 of the program that this one replaces.
+	Replaces string `json:"replaces,omitempty"`
+	// Difference compares the two. It is escaped, and is only meant for people.
+	Difference string `json:"difference,omitempty"`
 
 	warnings []string // These join the description of the change.
 }

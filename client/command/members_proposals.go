@@ -89,22 +89,29 @@ func (p *program) listProposals(ctx context.Context, c *cluster, args []string, 
 
 // A shownProposal is a proposal prepared for display. It also defines the format of --json.
 type shownProposal struct {
-	ID        string    `json:"id"`
-	State     string    `json:"state"`
-	Reason    string    `json:"reason,omitempty"` // Reason says why the proposal is void.
-	Changes   []string  `json:"changes"`
-	Author    string    `json:"author"`
-	Approvals []string  `json:"approvals"`
-	Needed    int       `json:"needed,omitempty"`
-	Created   time.Time `json:"created"`
-	Expires   time.Time `json:"expires,omitzero"`
-	Enacted   time.Time `json:"enacted,omitzero"`
+	ID    string `json:"id"`
+	State string `json:"state"`
+	// Reason says why the proposal is void.
+	Reason  string   `json:"reason,omitempty"`
+	Changes []string `json:"changes"`
+	Author  string   `json:"author"`
+	// Approvals holds the keys that have approved.
+	Approvals []string `json:"approvals"`
+	// Needed is the number of approvals at which an open proposal takes effect.
+	Needed  int       `json:"needed,omitempty"`
+	Created time.Time `json:"created"`
+	Expires time.Time `json:"expires,omitzero"`
+	Enacted time.Time `json:"enacted,omitzero"`
 
-	Rationale     string       `json:"rationale,omitempty"` // Rationale is the author's --reason.
-	Rejections    []string     `json:"rejections,omitempty"`
+	// Rationale is the author's --reason.
+	Rationale string `json:"rationale,omitempty"`
+	// Rejections holds the keys that have rejected it.
+	Rejections []string `json:"rejections,omitempty"`
+	// Organisations maps those keys to their organisations.
 	Organisations rules.Owners `json:"organisations,omitempty"`
 
-	Program *shownProgram `json:"program,omitempty"` // Program is set only while the proposal is open.
+	// Program is set only while the proposal is open.
+	Program *shownProgram `json:"program,omitempty"`
 }
 
 func showProposal(x *pbftclient.Review) *shownProposal {

@@ -17,8 +17,8 @@ import (
 
 // accuseJSON is the output of accuse --json.
 type accuseJSON struct {
-	Status  string `json:"status"` // Status is accused, replaced or withdrawn.
-	Replica int    `json:"replica"`
+	Status  string `json:"status"`  // Status is "accused", "replaced" or "withdrawn".
+	Replica int    `json:"replica"` // Replica is your replica, whose view and primary these are.
 	View    uint64 `json:"view"`
 	Primary int    `json:"primary"`
 	DryRun  bool   `json:"dry_run"`

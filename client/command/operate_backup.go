@@ -103,23 +103,27 @@ func (p *program) warnOfBackup(warnings []string) {
 
 // backupJSON is the output of backup --json and backup verify --json.
 type backupJSON struct {
-	Valid     bool              `json:"valid"`
-	File      string            `json:"file"`
-	ClusterID string            `json:"cluster_id"`
-	Epoch     uint64            `json:"epoch"`
-	N         uint64            `json:"n"`
-	Time      time.Time         `json:"time,omitzero"`
-	Format    int               `json:"format"`
-	Bytes     int64             `json:"bytes"`
-	Signers   []int             `json:"signers"`
-	Keys      uint64            `json:"keys"`
-	Clients   uint64            `json:"clients"`
-	Admins    []string          `json:"admins"`
-	Settings  map[string]string `json:"settings"`
-	Warnings  []string          `json:"warnings"`
+	Valid     bool   `json:"valid"`
+	File      string `json:"file"`
+	ClusterID string `json:"cluster_id"`
+	Epoch     uint64 `json:"epoch"`
+	// N is the last batch in the state.
+	N       uint64    `json:"n"`
+	Time    time.Time `json:"time,omitzero"`
+	Format  int       `json:"format"`
+	Bytes   int64     `json:"bytes"`
+	Signers []int     `json:"signers"`
+	// Keys counts the entries.
+	Keys     uint64            `json:"keys"`
+	Clients  uint64            `json:"clients"`
+	Admins   []string          `json:"admins"`
+	Settings map[string]string `json:"settings"`
+	Warnings []string          `json:"warnings"`
 
-	History      *pbftbackup.History `json:"history,omitempty"`
-	HistoryError string              `json:"history_error,omitempty"`
+	// History is set if the backup includes it.
+	History *pbftbackup.History `json:"history,omitempty"`
+	// HistoryError says why the state was saved without all of the history. The exit code is then 1.
+	HistoryError string `json:"history_error,omitempty"`
 }
 
 func backupAsJSON(name string, i *pbftbackup.Info) backupJSON {

@@ -28,14 +28,14 @@ const foundPoll = 200 * time.Millisecond
 
 // foundJSON is the output of found --json.
 type foundJSON struct {
-	Status string `json:"status"` // Status is founded, or running if the command had nothing to do.
+	Status string `json:"status"` // Status is "founded", or "running" if there was nothing to do.
 	DryRun bool   `json:"dry_run"`
 }
 
 func (p *program) foundCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "found",
-		Short: "Let the replicas of a new cluster begin",
+		Short: "Found a new cluster, once its replicas have started",
 		Long: `found orders the replicas of a new cluster to begin with an empty state, and waits until
 they have. Without that order, a replica that has keys but no data only joins a running
 cluster, because it cannot tell the first day from the loss of its disk.

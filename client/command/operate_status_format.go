@@ -126,15 +126,21 @@ func claimOf(s *pbftclient.Status, i int) *pbftv1.GetStatusResponse {
 // replicaJSON is one line of status --json. The first release printed one line for each replica and nothing else, so
 // every line repeats what is known about the whole cluster.
 type replicaJSON struct {
-	Index    int             `json:"index"`
-	Address  string          `json:"address"`
-	State    string          `json:"state"`
-	Votes    bool            `json:"votes"`
-	Lag      uint64          `json:"lag"`
-	Problems []problemJSON   `json:"problems"`
-	Cluster  clusterJSON     `json:"cluster"`
-	Status   json.RawMessage `json:"status,omitempty"`
-	Error    string          `json:"error,omitempty"`
+	Index   int    `json:"index"`
+	Address string `json:"address"`
+	// State is "starting", "normal", "changing", "learner", "halted", "unreachable", or "refuses" if the replica
+	// rejects your key.
+	State string `json:"state"`
+	Votes bool   `json:"votes"`
+	// Lag is the number of batches by which the replica trails f+1 voters.
+	Lag      uint64        `json:"lag"`
+	Problems []problemJSON `json:"problems"`
+	// Cluster is the same in every line.
+	Cluster clusterJSON `json:"cluster"`
+	// Status is the replica's unverified answer to GET /v1/status.
+	Status json.RawMessage `json:"status,omitempty"`
+	// Error says why there is no answer.
+	Error string `json:"error,omitempty"`
 
 	Organisation string `json:"organisation,omitempty"`
 }
@@ -142,23 +148,23 @@ type replicaJSON struct {
 type clusterJSON struct {
 	Healthy   bool          `json:"healthy"`
 	Epoch     uint64        `json:"epoch"`
-	Confirmed bool          `json:"confirmed"`
-	Agreed    *agreedJSON   `json:"agreed"`
+	Confirmed bool          `json:"confirmed"` // Confirmed is true if a quorum has confirmed the epoch.
+	Agreed    *agreedJSON   `json:"agreed"`    // Agreed is what f+1 voters report, or else null.
 	Problems  []problemJSON `json:"problems"`
 }
 
 type agreedJSON struct {
 	View       uint64 `json:"view"`
-	Primary    int    `json:"primary"`
-	Executed   uint64 `json:"executed"`
-	Checkpoint uint64 `json:"checkpoint"`
-	Program    string `json:"program,omitempty"`
+	Primary    int    `json:"primary"`           // Primary is -1 if they disagree.
+	Executed   uint64 `json:"executed"`          // Executed is the last executed batch.
+	Checkpoint uint64 `json:"checkpoint"`        // Checkpoint is the last stable checkpoint.
+	Program    string `json:"program,omitempty"` // Program is the SHA-256 of the active program.
 }
 
 type problemJSON struct {
 	Kind    string `json:"kind"`
 	Text    string `json:"text"`
-	Warning bool   `json:"warning"`
+	Warning bool   `json:"warning"` // Warning is true if the cluster still counts as healthy.
 }
 
 // problemsOf returns the problems of one replica, or those of the whole cluster if replica is -1.

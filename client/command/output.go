@@ -27,13 +27,16 @@ func (p *program) report(asJSON bool, value any, text []byte) error {
 	return p.print(text)
 }
 
+// invalidJSON is the output for a file that has failed verification.
+type invalidJSON struct {
+	Valid bool   `json:"valid"` // Valid is false.
+	Error string `json:"error"` // Error says why.
+}
+
 // reportInvalid returns err, the reason why a file has failed verification. If asJSON is set, it also prints the
 // verdict.
 func (p *program) reportInvalid(asJSON bool, err error) error {
-	verdict := struct {
-		Valid bool   `json:"valid"`
-		Error string `json:"error"`
-	}{Error: err.Error()}
+	verdict := invalidJSON{Error: err.Error()}
 	return cmp.Or(p.report(asJSON, verdict, nil), err)
 }
 
@@ -41,8 +44,10 @@ func (p *program) reportInvalid(asJSON bool, err error) error {
 type resultJSON struct {
 	Text   *string `json:"result,omitempty"`
 	Base64 *string `json:"result_base64,omitempty"`
-	Digest string  `json:"result_digest,omitempty"` // Digest replaces the others if the result is no longer kept.
+	// Digest replaces the result if that is no longer kept, or a receipt lacks it.
+	Digest string `json:"result_digest,omitempty"`
 
+	// Beginning holds the first bytes of a result that is gone. If they show an error, the result has them too.
 	Beginning       *string `json:"result_beginning,omitempty"`
 	BeginningBase64 []byte  `json:"result_beginning_base64,omitempty"`
 }
@@ -78,22 +83,31 @@ type nameJSON struct {
 
 // executedJSON is the output of a command that has written to a store.
 type executedJSON struct {
+	// Status is "executed".
 	Status string `json:"status"`
 	nameJSON
-	Repeated *bool  `json:"repeated,omitempty"`
-	Deleted  *int64 `json:"deleted,omitempty"`
-	Value    string `json:"value,omitempty"` // Value is a sum, which many parsers of JSON would round if it were a number.
+	// Repeated is true if an earlier command with the same idempotency key has made the write.
+	Repeated *bool `json:"repeated,omitempty"`
+	// Deleted counts the keys that a deletion has removed.
+	Deleted *int64 `json:"deleted,omitempty"`
+	// Value is the sum, unless the addition was refused. Many parsers would round it if it were a number.
+	Value string `json:"value,omitempty"`
 }
 
 // requestJSON is the output of submit --json and outcome --json.
 type requestJSON struct {
-	Status   string  `json:"status"` // Status is executed, read, unknown, expired or not_executed.
-	Client   string  `json:"client"`
-	Number   *uint64 `json:"number,omitempty"`
-	N        uint64  `json:"n,omitempty"`
-	Lost     bool    `json:"lost,omitempty"`     // Lost is set if the request can never be executed.
-	Repeated *bool   `json:"repeated,omitempty"` // Repeated is set if the request has an idempotency key.
-	Refused  bool    `json:"refused,omitempty"`  // Refused is set if the application has refused the operation.
+	// Status is "executed", "read", "not_executed", "expired" or "unknown".
+	Status string  `json:"status"`
+	Client string  `json:"client"`
+	Number *uint64 `json:"number,omitempty"`
+	// N is the batch that executed the request.
+	N uint64 `json:"n,omitempty"`
+	// Lost is true if the request can never be executed.
+	Lost bool `json:"lost,omitempty"`
+	// Repeated is true if an earlier command with the same idempotency key has executed the operation.
+	Repeated *bool `json:"repeated,omitempty"`
+	// Refused is true, in the output of submit, if the application has refused the operation.
+	Refused bool `json:"refused,omitempty"`
 	retryJSON
 	resultJSON
 }

@@ -120,6 +120,13 @@ func (c *cluster) needsEtcd(ctx context.Context) error {
 	return nil
 }
 
+// revisionJSON is the output of bump-revision --json.
+type revisionJSON struct {
+	Revision int64 `json:"revision"` // Revision is the new revision.
+	DryRun   bool  `json:"dry_run,omitempty"`
+	nameJSON
+}
+
 func (p *program) bumpCommand() *cobra.Command {
 	o := submitOptions{}
 	cmd := &cobra.Command{
@@ -153,10 +160,7 @@ the number of lost writes, for example 1000000000. A restore needs no such comma
 		case err != nil:
 			return err
 		case *asJSON:
-			return cli.WriteJSON(p.stdout, struct {
-				Revision int64 `json:"revision"`
-				nameJSON
-			}{Revision: revision, nameJSON: o.last})
+			return cli.WriteJSON(p.stdout, revisionJSON{Revision: revision, nameJSON: o.last})
 		}
 		return p.print(fmt.Appendf(nil, "The revision is now %d.\n", revision))
 	})
@@ -177,7 +181,7 @@ func (p *program) rehearseBump(ctx context.Context, c *cluster, o *submitOptions
 		}
 	}
 	text := fmt.Appendf(nil, "dry run: the revision would rise from %d to %d\n", now, now+amount)
-	return p.report(asJSON, map[string]any{"revision": now + amount, "dry_run": true}, text)
+	return p.report(asJSON, revisionJSON{Revision: now + amount, DryRun: true}, text)
 }
 
 // bump submits the given operation, and returns the store's resulting revision.

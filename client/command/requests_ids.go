@@ -45,6 +45,12 @@ the history right. "` + p.names.Self + ` retire" gives an id back.`,
 	})
 }
 
+// retiredJSON is one line of retire --json.
+type retiredJSON struct {
+	DryRun bool   `json:"dry_run"`
+	ID     string `json:"id"`
+}
+
 func (p *program) retireCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retire ID...",
@@ -69,7 +75,7 @@ uses the id first. "` + p.names.Self + ` ids" lists the ids that are in use.`,
 			if err := retire(ctx, id); err != nil {
 				return err
 			}
-			out := map[string]any{"id": id, "dry_run": *o.dryRun}
+			out := retiredJSON{DryRun: *o.dryRun, ID: id}
 			if err := p.report(*o.json, out, fmt.Appendln(nil, verb, escape.Printable(id))); err != nil {
 				return err
 			}

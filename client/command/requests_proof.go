@@ -57,11 +57,13 @@ func (o *submitOptions) saveProof(ctx context.Context, c *cluster, client string
 	return os.WriteFile(o.proofFile, append(text, '\n'), 0o600)
 }
 
-// answerJSON is the output of verify --json for a valid answer. Batches and Times have one item for each signer.
+// answerJSON is the output of verify --json for a valid answer.
 type answerJSON struct {
-	Valid     bool     `json:"valid"`
-	Signers   []uint32 `json:"signers"`
-	Batches   []uint64 `json:"batches"`
+	Valid   bool     `json:"valid"`
+	Signers []uint32 `json:"signers"`
+	// Batches has one batch for each signer. The answer was true at one of them.
+	Batches []uint64 `json:"batches"`
+	// Times has one time for each signer.
 	Times     []string `json:"times"`
 	Epoch     uint64   `json:"epoch"`
 	Subject   string   `json:"subject"`
@@ -70,6 +72,7 @@ type answerJSON struct {
 	Operation *string  `json:"operation,omitempty"`
 	Base64    []byte   `json:"operation_base64"`
 	resultJSON
+	// Page is set if the answer holds a page of entries or of a feed.
 	Page *pageJSON `json:"page,omitempty"`
 }
 

@@ -15,8 +15,8 @@ import (
 
 // retryJSON holds what identifies a request besides its client id and number.
 type retryJSON struct {
-	Session uint64 `json:"session,omitempty"`
-	Since   uint64 `json:"since,omitempty"`
+	Session uint64 `json:"session,omitempty"` // Session is the --session with which to ask about an unknown outcome.
+	Since   uint64 `json:"since,omitempty"`   // Since is the --since to go with it.
 }
 
 // defineRetryFlags adds --session and --since.

@@ -51,7 +51,7 @@ func (p *program) submitCommand() *cobra.Command {
 	var o submitOptions
 	cmd := &cobra.Command{
 		Use:   "submit [OP]",
-		Short: "Order one operation and print its result",
+		Short: "Submit an operation and print its result",
 		Long: `submit orders the operation OP, and prints the result on which f+1 replicas agree.
 If OP is - or missing, the operation is all of standard input, including newlines. Only
 a get, delete or list of the application kv loses the line break that follows its key.

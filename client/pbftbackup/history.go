@@ -32,7 +32,7 @@ type Range struct {
 
 // History describes the history in a backup, together with that in the earlier backups of its series.
 type History struct {
-	Since   uint64  `json:"since"`   // Since is the N of the backup that an increment continues, and otherwise 0.
+	Since   uint64  `json:"since"`   // Since is the last batch of the backup that an increment continues, or 0.
 	Batches uint64  `json:"batches"` // Batches is the number of batches that the series holds.
 	Missing []Range `json:"missing"` // Missing lists the batches that it lacks.
 	Partial []Range `json:"partial"` // Partial lists the batches that it holds without their results or events.

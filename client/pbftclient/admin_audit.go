@@ -19,31 +19,40 @@ import (
 
 // An Act is an entry of the audit trail (docs/audit.md). Its names were chosen by other parties, and are not escaped.
 type Act struct {
-	Serial uint64    `json:"serial"`          // Serial is the position in the trail, counting from 1.
-	Kind   string    `json:"kind"`            // Kind says what happened, for example "grant" or "seal".
-	Time   time.Time `json:"time,omitzero"`   // Time is zero if the date is not known.
-	Batch  uint64    `json:"batch,omitempty"` // Batch is the batch that carried the act out, or the first one after it.
+	// Serial is the position in the trail, counting from 1.
+	Serial uint64 `json:"serial"`
+	// Kind says what happened, for example "grant" or "seal".
+	Kind string `json:"kind"`
+	// Time is when the act was ordered, if that is known.
+	Time time.Time `json:"time,omitzero"`
+	// Batch is the batch that carried the act out, or the first one after it.
+	Batch uint64 `json:"batch,omitempty"`
 
-	By        string   `json:"by,omitempty"`        // By is the public key that asked for the act.
-	Holder    string   `json:"holder,omitempty"`    // Holder is that key's name, if it acted with [RightAdmin].
-	Approvals []string `json:"approvals,omitempty"` // Approvals holds the approving administrators, starting with By.
-	Proposal  string   `json:"proposal,omitempty"`  // Proposal is the id of the proposal, if there was one.
+	// By is the public key that asked for the act.
+	By string `json:"by,omitempty"`
+	// Holder is that key's name, if it acted with the admin right.
+	Holder string `json:"holder,omitempty"`
+	// Approvals holds the approving keys, starting with the author.
+	Approvals []string `json:"approvals,omitempty"`
+	// Proposal is the id of the proposal, if there was one.
+	Proposal string `json:"proposal,omitempty"`
 
-	Reason string `json:"reason,omitempty"` // Reason is the reason that the author gave.
+	// Reason is the reason that the author gave.
+	Reason string `json:"reason,omitempty"`
 
 	// Organisations maps the keys and replica indexes in the act to the organisations that held them at the time.
 	Organisations map[string]string `json:"organisations,omitempty"`
 
-	Client  string      `json:"client,omitempty"` // Client is the name whose grant the act concerns.
+	// Client is the name whose grant the act concerns.
+	Client  string      `json:"client,omitempty"`
 	Changes []ActChange `json:"changes"`
 }
 
-// An ActChange holds a value before and after an act. A value is empty if it is not set, and "(unknown)" if it was
-// never recorded.
+// An ActChange holds a value before and after an act.
 type ActChange struct {
 	Name   string `json:"name"`
-	Before string `json:"before"`
-	After  string `json:"after"`
+	Before string `json:"before"` // Before is empty if the value was not set, and "(unknown)" if it was never recorded.
+	After  string `json:"after"`  // After is written in the same way.
 }
 
 // String describes the change in one line. It does not escape the values.

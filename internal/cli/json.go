@@ -61,7 +61,7 @@ func Settings(values []config.Value) map[string]string {
 
 // KeyJSON is the output of the key commands of both programs with --json.
 type KeyJSON struct {
-	Key     string `json:"key"`
+	Key     string `json:"key"` // Key is the public key.
 	File    string `json:"file"`
 	Created bool   `json:"created"`
 }

@@ -12,13 +12,13 @@ import (
 // overviewWidth is the width of a standard terminal.
 const overviewWidth = 80
 
-// An Overview is what a program prints for --help. It names every command and flag, but explains only those that most
-// users need. "help all" prints the root command's full help.
+// An Overview is what a program prints for --help. It names every command and flag, but explains only those that a new
+// team needs. "help all" prints the root command's full help.
 type Overview struct {
-	Intro    string
-	Everyday []string // Everyday names the commands to explain, in order. It may name some that the program lacks.
-	Flags    []string // Flags names the flags to explain.
-	Notes    string   // Notes follow the flags.
+	Intro string
+	Main  []string // Main names the commands to explain, in order. It may name some that the program lacks.
+	Flags []string // Flags names the flags to explain.
+	Notes string   // Notes follow the flags.
 }
 
 // Install makes the overview the help of root, which must already have all its commands.
@@ -55,7 +55,7 @@ func (o Overview) text(root *cobra.Command) string {
 	parts := []string{
 		o.Intro,
 		"Usage:\n  " + root.UseLine(),
-		"Everyday commands:" + table(o.everyday(root)),
+		"Main commands:" + table(o.mainRows(root)),
 		"Other commands:" + table(o.others(root)),
 		"Flags:" + o.flags(root),
 		o.Notes,
@@ -68,9 +68,9 @@ func (o Overview) text(root *cobra.Command) string {
 	return strings.Join(parts, "\n\n") + "\n"
 }
 
-// everyday returns a row for each everyday command.
-func (o Overview) everyday(root *cobra.Command) (rows [][2]string) {
-	for _, name := range o.Everyday {
+// mainRows returns a row for each main command.
+func (o Overview) mainRows(root *cobra.Command) (rows [][2]string) {
+	for _, name := range o.Main {
 		for _, cmd := range root.Commands() {
 			if cmd.Name() == name {
 				rows = append(rows, [2]string{name, cmd.Short})
@@ -87,7 +87,7 @@ func (o Overview) others(root *cobra.Command) (rows [][2]string) {
 		var names []string
 		for _, cmd := range root.Commands() {
 			listed := cmd.IsAvailableCommand() || cmd.Name() == "help"
-			if listed && cmd.GroupID == group.ID && !slices.Contains(o.Everyday, cmd.Name()) {
+			if listed && cmd.GroupID == group.ID && !slices.Contains(o.Main, cmd.Name()) {
 				names = append(names, cmd.Name())
 			}
 		}

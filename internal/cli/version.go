@@ -11,8 +11,9 @@ import (
 
 // versionJSON is the output of version --json.
 type versionJSON struct {
-	Program         string `json:"program"`
-	Version         string `json:"version"`
+	Program string `json:"program"`
+	Version string `json:"version"`
+	// Revision is the commit, or empty if the build has not recorded it.
 	Revision        string `json:"revision"`
 	Modified        bool   `json:"modified"`
 	Go              string `json:"go"`

@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/server/internal/offline"
 )
 
-// This file holds the output of the subcommands with --json, which docs/reference/scripting.md describes.
+// This file holds the output of the subcommands with --json. docs/reference/scripting.md is generated from its types.
 
 // reporting adds --json to each command. With that flag, the human-readable text that a command prints to p.stdout is
 // discarded, and standard output holds only the value that the command passes to emit.
@@ -51,7 +51,7 @@ func (p *program) emit(v any) error {
 
 // clusterJSON describes the files of a new cluster.
 type clusterJSON struct {
-	Config      string       `json:"config"`
+	Config      string       `json:"config"` // Config is the path of the configuration file.
 	ClusterID   string       `json:"cluster_id,omitempty"`
 	Members     []memberJSON `json:"members"`
 	Admins      []string     `json:"admins"`
@@ -90,18 +90,21 @@ func (p *program) emitCluster(file string) error {
 	return p.emit(clusterAsJSON(file, c))
 }
 
+// fingerprintJSON is the output of assemble and fingerprint.
+type fingerprintJSON struct {
+	Fingerprint string `json:"fingerprint"`
+	clusterJSON
+	Settings   map[string]string `json:"settings"`
+	OwnReplica int               `json:"own_replica"` // OwnReplica is your index, or -1 without the key file.
+	OwnAdmin   int               `json:"own_admin"`   // OwnAdmin is your key's index among the admins, or -1.
+	Warnings   []string          `json:"warnings"`
+}
+
 // emitFingerprint emits what an organisation must check before it starts its replica.
 func (p *program) emitFingerprint(
 	file string, c *config.Config, own ownKeys, settings []config.Value, fingerprint string,
 ) error {
-	return p.emit(struct {
-		Fingerprint string `json:"fingerprint"`
-		clusterJSON
-		Settings   map[string]string `json:"settings"`
-		OwnReplica int               `json:"own_replica"`
-		OwnAdmin   int               `json:"own_admin"`
-		Warnings   []string          `json:"warnings"`
-	}{
+	return p.emit(fingerprintJSON{
 		Fingerprint: fingerprint,
 		clusterJSON: clusterAsJSON(file, c),
 		Settings:    cli.Settings(settings),
@@ -111,11 +114,22 @@ func (p *program) emitFingerprint(
 	})
 }
 
+// descriptionJSON is the output of describe.
+type descriptionJSON struct {
+	Description string `json:"description"` // Description is the text to send to the others. It is new each time.
+}
+
 // emitDescription emits an organisation's description.
 func (p *program) emitDescription(d *founding.Description) error {
-	return p.emit(struct {
-		Description string `json:"description"`
-	}{string(d.Text())})
+	return p.emit(descriptionJSON{string(d.Text())})
+}
+
+// configJSON is the output of config.
+type configJSON struct {
+	Config        map[string]any `json:"config"` // Config holds the effective settings.
+	MaxFaulty     int            `json:"max_faulty"`
+	NeedsInsecure bool           `json:"needs_insecure"`
+	Notes         []string       `json:"notes"`
 }
 
 // emitConfig emits a configuration, given its YAML text.
@@ -133,39 +147,43 @@ func (p *program) emitConfig(c *config.Config, text []byte) error {
 	values["cluster_id"] = hex.EncodeToString(c.ClusterID[:])
 	values["former_ids"] = former
 
-	return p.emit(struct {
-		Config        map[string]any `json:"config"`
-		MaxFaulty     int            `json:"max_faulty"`
-		NeedsInsecure bool           `json:"needs_insecure"`
-		Notes         []string       `json:"notes"`
-	}{Config: values, MaxFaulty: c.F(), NeedsInsecure: c.CheckAddresses(false) != nil, Notes: cli.List(c.Notes)})
+	return p.emit(configJSON{
+		Config: values, MaxFaulty: c.F(), NeedsInsecure: c.CheckAddresses(false) != nil, Notes: cli.List(c.Notes),
+	})
+}
+
+// checkJSON is the output of check.
+type checkJSON struct {
+	Valid bool `json:"valid"`
+	// Error says why the directory is invalid. Only a valid one has the fields that describe the data.
+	Error string `json:"error,omitempty"`
+	*contentsJSON
+	// Report holds the lines that the command prints without --json.
+	Report []string `json:"report"`
+}
+
+// contentsJSON describes a valid data directory.
+type contentsJSON struct {
+	Replica   int    `json:"replica"`
+	ClusterID string `json:"cluster_id"`
+	Epoch     uint64 `json:"epoch"`
+	Voters    []int  `json:"voters"`
+	Saved     uint64 `json:"saved"` // Saved is the last batch in the saved state.
+	Keys      int    `json:"keys"`  // Keys counts the entries in that state.
+	Clients   int    `json:"clients"`
+	View      uint64 `json:"view"`
+	Committed uint64 `json:"committed"` // Committed is the last committed batch.
 }
 
 // check examines a data directory, and reports the result whether or not it is damaged.
 func (p *program) check(dir string) error {
 	var text strings.Builder
 	x, err := offline.Examine(dir, io.MultiWriter(p.stdout, &text))
-	type contents struct {
-		Replica   int    `json:"replica"`
-		ClusterID string `json:"cluster_id"`
-		Epoch     uint64 `json:"epoch"`
-		Voters    []int  `json:"voters"`
-		Saved     uint64 `json:"saved"`
-		Keys      int    `json:"keys"`
-		Clients   int    `json:"clients"`
-		View      uint64 `json:"view"`
-		Committed uint64 `json:"committed"`
-	}
-	out := struct {
-		Valid bool   `json:"valid"`
-		Error string `json:"error,omitempty"`
-		*contents
-		Report []string `json:"report"`
-	}{Valid: err == nil, Report: linesOf(text.String())}
+	out := checkJSON{Valid: err == nil, Report: linesOf(text.String())}
 	if err != nil {
 		out.Error = err.Error()
 	} else {
-		out.contents = &contents{
+		out.contentsJSON = &contentsJSON{
 			Replica:   x.Replica,
 			ClusterID: hex.EncodeToString(x.Cluster[:]),
 			Epoch:     x.Epoch,
@@ -189,19 +207,27 @@ func linesOf(text string) []string {
 	return lines
 }
 
+// comparisonJSON is the output of compare.
+type comparisonJSON struct {
+	// Same is true if all batches from first to last had the same outcomes.
+	Same  bool   `json:"same"`
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+	// Executed is true if they were executed again.
+	Executed bool `json:"executed"`
+	// Unchecked is the first batch that was left out.
+	Unchecked uint64 `json:"unchecked,omitempty"`
+	// Batch is the first batch that differs.
+	Batch uint64 `json:"batch,omitempty"`
+	// Key is the first key that differs in it.
+	Key        *string `json:"key,omitempty"`
+	KeyBase64  []byte  `json:"key_base64,omitempty"`
+	Difference string  `json:"difference,omitempty"`
+}
+
 // emitComparison emits the result of compare.
 func (p *program) emitComparison(c *offline.Comparison) error {
-	out := struct {
-		Same       bool    `json:"same"`
-		First      uint64  `json:"first"`
-		Last       uint64  `json:"last"`
-		Executed   bool    `json:"executed"`
-		Unchecked  uint64  `json:"unchecked,omitempty"`
-		Batch      uint64  `json:"batch,omitempty"`
-		Key        *string `json:"key,omitempty"`
-		KeyBase64  []byte  `json:"key_base64,omitempty"`
-		Difference string  `json:"difference,omitempty"`
-	}{
+	out := comparisonJSON{
 		Same:       c.Batch == 0 && c.Unchecked == 0,
 		First:      c.First,
 		Last:       c.Last,
@@ -220,21 +246,21 @@ func (p *program) emitComparison(c *offline.Comparison) error {
 // stateJSON describes the state with which a sealed or restored replica begins.
 type stateJSON struct {
 	DryRun bool   `json:"dry_run"`
-	N      uint64 `json:"n"`
-	State  string `json:"state,omitempty"`
-	Dir    string `json:"dir"`
-	Vote   string `json:"vote,omitempty"`
+	N      uint64 `json:"n"`               // N is the last batch in the state.
+	State  string `json:"state,omitempty"` // State is the state's digest.
+	Dir    string `json:"dir"`             // Dir is the new directory.
+	Vote   string `json:"vote,omitempty"`  // Vote is the text to send to the other organisations.
 
-	Rollback *rollbackJSON `json:"rollback,omitempty"`
+	Rollback *rollbackJSON `json:"rollback,omitempty"` // Rollback is set if answered writes may be lost.
 }
 
 // rollbackJSON describes a recovery that may lose answered writes.
 type rollbackJSON struct {
 	Time     string   `json:"time"`
 	Floor    int64    `json:"floor"`
-	Revision int64    `json:"revision,omitempty"`
-	Admins   []string `json:"admins"`
-	Clients  []string `json:"clients"`
+	Revision int64    `json:"revision,omitempty"` // Revision is etcd's new revision.
+	Admins   []string `json:"admins"`             // Admins lists the administrators who will have access.
+	Clients  []string `json:"clients"`            // Clients lists the clients that will have access.
 }
 
 func stateAsJSON(s *offline.Sealed) stateJSON {
@@ -251,17 +277,20 @@ func stateAsJSON(s *offline.Sealed) stateJSON {
 	return state
 }
 
+// sealedJSON is the output of "recover seal".
+type sealedJSON struct {
+	stateJSON
+	Executed    uint64   `json:"executed"`    // Executed is the last batch of the old epoch that the state contains.
+	Lacks       uint64   `json:"lacks"`       // Lacks counts the dropped batches that were committed.
+	Undecided   uint64   `json:"undecided"`   // Undecided counts those that were still being ordered.
+	ChangedAt   uint64   `json:"changed_at"`  // ChangedAt is the first batch whose answers have changed, or 0.
+	Differences []string `json:"differences"` // Differences lists the settings that change.
+	Warnings    []string `json:"warnings"`
+}
+
 // emitSealed emits the result of "recover seal".
 func (p *program) emitSealed(s *offline.Sealed) error {
-	return p.emit(struct {
-		stateJSON
-		Executed    uint64   `json:"executed"`
-		Lacks       uint64   `json:"lacks"`
-		Undecided   uint64   `json:"undecided"`
-		ChangedAt   uint64   `json:"changed_at"`
-		Differences []string `json:"differences"`
-		Warnings    []string `json:"warnings"`
-	}{
+	return p.emit(sealedJSON{
 		stateJSON:   stateAsJSON(s),
 		Executed:    s.Executed,
 		Lacks:       s.Lacks,
@@ -270,6 +299,16 @@ func (p *program) emitSealed(s *offline.Sealed) error {
 		Differences: linesOf(s.Settings),
 		Warnings:    linesOf(s.Warnings),
 	})
+}
+
+// restoredJSON is the output of "recover restore".
+type restoredJSON struct {
+	stateJSON
+	*clusterJSON
+	FormerID    string            `json:"former_id"` // FormerID is the id of the cluster that was backed up.
+	Settings    map[string]string `json:"settings"`
+	Differences []string          `json:"differences"` // Differences lists the settings that change.
+	Warnings    []string          `json:"warnings"`
 }
 
 // emitRestored emits the result of "recover restore". cluster is nil if only one replica was restored.
@@ -284,14 +323,7 @@ func (p *program) emitRestored(r *restoration, b *openBackup, done *offline.Rest
 		}
 	}
 
-	return p.emit(struct {
-		stateJSON
-		*clusterJSON
-		FormerID    string            `json:"former_id"`
-		Settings    map[string]string `json:"settings"`
-		Differences []string          `json:"differences"`
-		Warnings    []string          `json:"warnings"`
-	}{
+	return p.emit(restoredJSON{
 		stateJSON:   state,
 		clusterJSON: cluster,
 		FormerID:    hex.EncodeToString(done.Of[:]),

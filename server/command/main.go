@@ -112,12 +112,14 @@ func (p *program) overview() cli.Overview {
 		create += " --app kv"
 	}
 	return cli.Overview{
-		Intro:    intro,
-		Everyday: []string{"demo", "init", "etcd", "program", "config", "check", "recover"},
-		Flags:    []string{"index", "all", "config"},
-		Notes: "To create a cluster with keys, and run it on this machine until Ctrl-C:\n" +
-			p.names.Example(create, "--all -c demo/"+defaultConfig) + "\n" +
-			`Several organisations found a cluster with "describe" and then "assemble".`,
+		Intro: intro,
+		Main:  []string{"demo", "describe", "assemble", "fingerprint", "init", "program", "recover"},
+		Flags: []string{"index", "all", "config"},
+		Notes: `To found a cluster together, each organisation runs "describe" and "assemble",
+starts its replica, and runs "pbft found" (see docs/founding.md).
+
+To create a cluster on your own, and run it on this machine until Ctrl-C:
+` + p.names.Example(create, "--all -c demo/"+defaultConfig),
 	}
 }
 

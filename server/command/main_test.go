@@ -430,7 +430,7 @@ func TestConfigSaysWhenAnAddressWouldBeRefused(t *testing.T) {
 
 func TestVersionAndHelpAreOnStdout(t *testing.T) {
 	for args, want := range map[string]string{
-		"--version": "pbft server", "--help": "Everyday commands:", "help all": "130  a second signal",
+		"--version": "pbft server", "--help": "Main commands:", "help all": "130  a second signal",
 		"dump --help": `that "go run ./client dump" uses`,
 	} {
 		b := newTestbed(1, untilEnd)
