@@ -13,6 +13,13 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
+// Lanes keep large writes from delaying small ones on a slow link. Keep-alives, health checks and ordinary reads bypass
+// them, but a keep-alive can still be late in two ways:
+//
+//   - Answers have no lanes, and each page of a large result crosses the link at least f+1 times.
+//   - Concurrent requests are signed as one group, which cannot be split. If the primary holds back an expensive write,
+//     which it does for up to 4 seconds, a keep-alive in the same group waits too.
+
 const (
 	// Writes of up to smallWrite bytes, those of up to mediumWrite bytes, and larger operations each have a lane.
 	smallWrite  = 1 << 10

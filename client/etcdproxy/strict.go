@@ -10,6 +10,29 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
+// The flag --strict removes these differences from etcd. Patroni 3.0 relies on the last three.
+//
+//   - Progress notifications come every 5 seconds, unless an interval is given, instead of every 10 minutes.
+//   - A progress request on a watch stream that lags is answered later, instead of being ignored.
+//   - A keys_only range includes the lease ids. etcd omits them, unless it sorts by value.
+//   - A negative revision in a transaction means the latest, instead of normally failing as compacted.
+//   - A transaction that only compares is linearizable, instead of serializable.
+//   - A physical compaction does not wait. With the flag, it often waits for 20 seconds.
+//   - Watches see a put whose key is deleted in the same, compacted revision.
+//   - With passwords, the member list needs no auth token.
+//   - A keep-alive with an expired auth token is accepted.
+//   - JSON errors about passwords and auth tokens repeat their message in the field "error".
+//
+// These differences remain with the flag:
+//
+//   - Errors that etcd does not have begin with "pbft:".
+//   - Status reports term 1, and the values of Hash and HashKV agree only among proxies.
+//   - Clients cannot raise alarms, because one faulty client could then block all the others.
+//   - A proxy that has just started needs a quorum even for serializable reads, to confirm who the replicas are.
+//   - A user's name is never taken from a certificate.
+//   - Keys that tie in a sorted range stay in key order.
+//   - If a client creates many watches at once, they may report a slightly earlier write through another proxy.
+
 // omitLeases removes the leases from r if the proxy is strict, and etcd would answer q from its index, which has none.
 func (p *proxy) omitLeases(q *pb.RangeRequest, r *op.Response) {
 	if p.o.Strict && !needsValues(q) {

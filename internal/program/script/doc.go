@@ -7,6 +7,13 @@
 // defined here. They are replicated behaviour, so read docs/internals/language.md before you change any of them. The
 // code follows one rule: pay before you loop or allocate.
 //
+// # Why not an existing interpreter
+//
+// That of starlark-go hides much work, such as colliding keys, sorting and nested JSON, and its JSON depends on Go's
+// version. Canonical's fork counted different steps and memory from run to run. QuickJS was several times slower in
+// wazero, and translated to Go it would add much generated code. Uploaded WebAssembly can take seconds and nearly a
+// gigabyte to compile, and approvers could not read it.
+//
 // # Files
 //
 // The interface for hosts:

@@ -11,6 +11,16 @@ import (
 	"go.starlark.net/syntax"
 )
 
+// The set of valid sources is frozen, so take these steps before you upgrade go.starlark.net:
+//
+//  1. Read the changes to its packages syntax and resolve. Look for syntax that is newly accepted or refused, new
+//     fields in existing nodes, and changes to escapes, scopes or the numbering of variables.
+//  2. Refuse any new syntax in this file. Otherwise, a deployment that once failed could succeed on replay.
+//  3. Run "PBFT_LONG=1 go test ./internal/program/script". This also checks that our limit on nesting is reached before
+//     the parser's, and that its messages are still recognised.
+//
+// If the library ever refuses a valid program, stay on the old version, or write a parser.
+
 const (
 	// MaxSourceBytes limits the size of a source.
 	MaxSourceBytes = 48 << 10
