@@ -45,18 +45,37 @@ func (c consortium) as(organisation string, replacements ...string) *shell {
 // refused runs a command that must fail with a message that contains want.
 func (s *shell) refused(want, command string) { s.expect(s.run("! "+command), want) }
 
-// followTheFounding has four organisations found a cluster and equip themselves, all without a proposal.
+// followTheRehearsal founds a cluster on one machine, and checks that it is ready for the first application.
+func followTheRehearsal(t *testing.T) {
+	c := consortium{shell: newShell(t)}
+	c.root = c.dir
+
+	commands := commandsIn(t, "founding.md", "Rehearse on one machine")
+	prepare, found := commands[:len(commands)-1], commands[len(commands)-1]
+	for _, command := range prepare {
+		c.run(command)
+	}
+	for i, name := range founders {
+		c.as(name).serve(fmt.Sprintf("pbftd -i %d -c pbft.yaml", i))
+	}
+	c.expect(c.as("").run(found), "the cluster has been founded, and is running")
+
+	for _, name := range founders {
+		c.as(name).run("test -f pbft.yaml.original && pbft status --wait")
+	}
+}
+
+// followTheFounding has four organisations found a store and equip themselves, all without a proposal.
 func followTheFounding(t *testing.T) {
+	t.Run("rehearsal", followTheRehearsal)
+
 	c := consortium{shell: newShell(t)}
 	c.root = c.dir
 	c.run("mkdir " + strings.Join(founders, " "))
-	c.found()
+	c.found("kv")
 
-	grant := commandsIn(t, "founding.md", "6. Give the first client access")
-	key := strings.TrimSpace(c.as("north").run(grant[0] + " 2>/dev/null"))
-	c.as("north", "KEY", key).run(grant[1])
-	c.expect(c.run(grant[2]), "OK")
-	c.as("north", "pbft --key", "! pbft --key") // The page shows a refusal.
+	const trespassing = "pbft --key alice.pem put south/" // The page shows its refusal.
+	c.as("north", trespassing, "! "+trespassing)
 	c.followText(section(t, "spaces.md", "The organisations' own spaces"), func(string) {})
 
 	for i, name := range founders {
@@ -74,8 +93,8 @@ func followTheFounding(t *testing.T) {
 	c.as("south").run("pbft --key web.pem lock shared/lock -- true")
 }
 
-// found takes steps 1 to 5, which the page shows for east.
-func (c consortium) found() {
+// found takes steps 1 to 5, which the page shows for east, with the given state_machine.
+func (c consortium) found(application string) {
 	step := func(heading string) []string { return commandsIn(c.t, "founding.md", heading) }
 	for i, name := range founders {
 		c.as(name, "c.example", fmt.Sprint("127.0.0.", i+1), "east", name).run(step("1. Make your keys")[0])
@@ -84,7 +103,8 @@ func (c consortium) found() {
 	for i, name := range founders {
 		c.as(name).run(fmt.Sprintf("for other in %s; do [ $other = %s ] || cp ../$other/$other.txt .; done",
 			strings.Join(founders, " "), name))
-		c.expect(c.run(step("3. Assemble the configuration")[0]), "Spaces: east/, north/, south/, west/")
+		assemble := strings.Replace(step("3. Assemble the configuration")[0], "=program", "="+application, 1)
+		c.expect(c.run(assemble), "Application: "+application)
 		c.serve(strings.Replace(step("5. Start")[0], "pbftd", fmt.Sprint("pbftd -i ", i), 1))
 	}
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: growth.sh PROGRAMS new|changed
 #
-# Follows "From one machine to several" in docs/network.md, with the commands that the page prints. Each host is a
+# Follows "From one machine to several" in docs/members.md, with the commands that the page prints. Each host is a
 # network namespace with a directory. PROGRAMS is the directory that holds pbft and pbftd.
 checks=$(dirname "$(realpath "$0")")
 source "$checks/common.sh"
@@ -42,7 +42,7 @@ commands() {
     /^[0-9]+\. / { current = $1 }
     /```/ { code = /```sh/; next }
     section && code && current == step
-  ' "$checks/../../docs/network.md" | grep . || echo "fail step $1 has no commands"
+  ' "$checks/../../docs/members.md" | grep . || echo "fail step $1 has no commands"
 }
 
 follow() { eval "$(commands "$1")" &>>"$homes.log"; }
@@ -74,11 +74,10 @@ grow() {
   done
   follow 5
   [[ $(pbft member list) != *localhost* ]]
-  follow 6
   curl -fsS -o /dev/null --cacert cluster.crt https://d.example:30003/healthz
   prints 'From one machine to several' timeout 60 pbftd etcd .
 
-  follow 7 &
+  follow 6 &
   eventually prints '"value": ?"Yg=="' curl -fsS -d '{"key":"YQ=="}' 127.0.0.1:2379/v3/kv/range
   curl -fsS -o /dev/null -d '{"key":"YQ==","value":"Yw=="}' 127.0.0.1:2379/v3/kv/put
 

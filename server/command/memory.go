@@ -102,8 +102,34 @@ func timerMemory(cfg *config.Config) int64 {
 // stateMemory returns the memory that a state of the given size takes, with its checkpoints and garbage.
 func stateMemory(size int64) int64 { return size + size/2 }
 
-// baseMemory returns the memory that a replica needs in addition to its state under a steady load of small requests,
-// using the formula in docs/memory.md.
+// baseMemory returns the memory that a replica needs in addition to its state under a steady load of small requests.
+//
+// It simplifies the full formula, in which peak resident memory stays below the sum of these terms:
+//
+//	code and buffers  96 MiB
+//	state             1.2 × the number of keys × entry
+//	index             2 × key size + 8, for each ordered key
+//	timers            key size + 100, for each timer
+//	idempotency keys  1.2 × about 120, for each key that is remembered
+//	unsaved keys      2 × key size + 8, for each write since the last save
+//	checkpoints       3 × writes × (entry + 130), and at most 3 × the state
+//	history           history_bytes; with durability: disk and batches below 20 KiB, at least 1.25 × save
+//	window            the size of 2 × ckpt_interval batches, minus the history term, if that is positive
+//	effects           the keys, values and results since the last save: normally save, and at most 4 × save
+//	clients           1 KiB + 32 × client_window + up to 2 × reply_bytes, for each client
+//	result cache      at most result_cache
+//	mirrors           up to 32 MiB of overwritten values, while a client is copying the state
+//	queues            3 × the requests and results in flight
+//	garbage           48 MiB, or an eighth of all other terms if that is more
+//
+// Here, entry is the size of a key and its value, plus 8 bytes. A value of more than 256 bytes is rounded up to a
+// multiple of 512, and takes another 44 bytes. The number of writes between two checkpoints, writes, is ckpt_interval
+// times the writes in a batch, which under full load holds about half of the requests in flight. The batches between
+// two saves of the state have the size save, which is protocol.SaveBytes.
+//
+// The effects are often small, because a put in kv adds only the size of its key plus 5 bytes. Each transfer of a state
+// keeps two versions of every part that differs. Deleting keys can briefly double the size of the index, and a
+// restarting replica holds all batches since its last save.
 func baseMemory(cfg *config.Config) int64 {
 	const fixed = 96*mib + garbageBytes
 	history := int64(cfg.HistoryBytes)

@@ -19,6 +19,10 @@ import (
 // with keys is therefore a mark inside the directory, which is lost with the data, and removed once the replica has
 // taken part (docs/founding.md). A sealed, restored or imported state needs no mark, because its log begins with the
 // record of having joined. Any other replica without data only joins, unless it gets an order (serve_found.go).
+//
+// "pbftd init" for this machine, "pbftd etcd" and the demo write the marks themselves. Replicas without keys, or with
+// durability: memory, need no mark, so they begin again whenever a quorum has lost its data, unless their file says
+// cluster_state: existing.
 
 // founder holds what a replica knows about its right to found the cluster.
 type founder struct {

@@ -16,6 +16,18 @@ import (
 //	Compact bool     // whether the writers may discard history that all spaces share
 //
 // Its method Lists(caller string) bool reports whether a caller is one of the writers, by its name or by its ending.
+//
+// The cluster cannot tell whether an application enforces spaces. Check each write before making it:
+//
+//	spaces, _ := statemachine.SpacesOf(st)
+//	if err := spaces.CheckPut(st, op.Caller(), key, value); err != nil {
+//		r.AddString("ERROR " + err.Error())
+//		continue
+//	}
+//
+// Check a deletion with [Spaces.Allows], and a range with [Spaces.Covers]. Without spaces, the checks allow everything.
+// Test them with CheckDeterminismWithSpaces and Cluster.SetSpace of package replicatest. To give each founder a space,
+// pass --set own_spaces=SIZE to the server's command assemble.
 type Space = protocol.Space
 
 // Spaces is a list of spaces, sorted by prefix, in which no prefix begins with another.
@@ -123,7 +135,8 @@ func SpaceBytes(st View, i int) int {
 }
 
 // SpaceMeter is implemented by applications that store their clients' keys under other keys, so that [SpaceBytes] does
-// not apply to them. A replica calls it between batches, for reports only.
+// not apply to them. A replica calls it between batches, for reports only. Such an application tracks the sizes
+// itself, and recomputes them in Restored, and whenever the spaces change.
 type SpaceMeter interface {
 	// SpaceUsage returns the number of bytes that count towards the quota of space i.
 	SpaceUsage(st View, i int) int

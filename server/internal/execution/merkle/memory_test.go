@@ -20,7 +20,7 @@ func liveMiB() float64 {
 
 func cpuNanoseconds() float64 { return float64(platform.OwnUsage().CPU()) }
 
-// BenchmarkMemory measures the first two terms of the formula in docs/memory.md. Each iteration is a
+// BenchmarkMemory measures the first two terms of the formula in server/command/memory.go. Each iteration is a
 // checkpoint interval of 128 batches with 512 random writes each. As in a replica, the digest advances
 // with the batches, and the previous checkpoint is released when the next one is complete.
 func BenchmarkMemory(b *testing.B) {
