@@ -2,6 +2,10 @@
 # another name is a new write. The checks' interval must be well below the proxies' --stop-delay.
 # To call the proxies for JSON and gRPC with TLS, uncomment the lines that begin with "#tls", and delete
 # those that end with "#plain".
+# Copy the certificate of their authority to /etc/pbft/proxies.crt, and replace localhost with a name that
+# the certificates of both proxies include.
+# Traefik uses a proxy only after a check has succeeded, so once a restarted proxy is ready, wait another
+# second before you stop the other. After a proxy has crashed, Traefik fails new calls until its next check.
 http:
   routers:
     json: {entryPoints: [json], rule: "PathPrefix(`/`)", service: json}

@@ -10,6 +10,8 @@ entryPoints:
   grpc:
     address: 127.0.0.1:8001
   # etcd's API, from "pbft serve --etcd".
+  # Open this port to other machines only if the proxies use TLS. Their certificates must then include the
+  # balancer's name, and the URL that they advertise must begin with https://.
   etcd:
     address: 127.0.0.1:2300
 

@@ -17,7 +17,7 @@ func TestTheManualsExampleConvertsMoreEntriesThanOneUpgradeCould(t *testing.T) {
 		box.Store.Put(fmt.Appendf(nil, "shipment/%05d", i), []byte("north"))
 	}
 
-	_, source, _ := strings.Cut(manual(t, "programs.md"), "# shipments.star\n")
+	_, source, _ := strings.Cut(manual(t, "programs.md"), "# holders.star\n")
 	source, _, _ = strings.Cut(source, "```")
 	atOnce := strings.NewReplacer("PAGE = 100", fmt.Sprint("PAGE = ", shipments), `    continue_after("")`, "    timer(0)")
 	if call := box.Deploy(atOnce.Replace(source))[0]; !strings.Contains(call.Result, "out of fuel") {

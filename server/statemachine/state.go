@@ -31,7 +31,8 @@ func Scan(st View, prefix []byte) iter.Seq2[[]byte, []byte] {
 type Ordered interface {
 	// OrderedPrefixes returns the prefixes under which a replica indexes the keys. Within one of them, the cost of
 	// [Scan], [Range] and [Keys] follows the number of keys visited. No result depends on the prefixes.
-	// Clients can mirror only the keys under these prefixes (docs/feeds.md).
+	// Clients can mirror only the keys under these prefixes (docs/feeds.md). The index takes memory, and the changes
+	// to those keys take room in the history.
 	OrderedPrefixes() []string
 }
 

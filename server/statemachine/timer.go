@@ -41,7 +41,8 @@ type Scheduler interface {
 }
 
 // SetTimer sets the [Timer] with the given key to fire at the agreed time atUS, replacing any timer with that key.
-// If the time has already passed, the timer is due in the next batch. Only Apply may set timers.
+// If the time has already passed, the timer is due in the next batch. Only Apply may set timers. When you renew a
+// timer, never set it earlier than Batch.TimeUS, or it overtakes those that are waiting.
 //
 // If SetTimer returns an error, it has changed nothing. The error is [ErrFull], [ErrTimerKey] or [ErrNoTimers], and it
 // is the same on every replica. The texts of these errors never change, so they may be used in results.

@@ -6,6 +6,11 @@ package statemachine
 // upgraded. It changes between two batches, at the same point on every replica. An application must preserve
 // the behaviour of every earlier version, because it executes old batches again when it replays its log. An
 // application that does not implement Versioned supports only version 0.
+//
+// The application is not notified when the version changes. If the new version stores data differently, convert each
+// entry when Apply touches it, or convert them all in its first batch, and record in the state that this is done. Read
+// and Restored get the version of the next batch from [VersionOf], so they may see the new version before any data has
+// been converted.
 type Versioned interface {
 	// MaxVersion returns the newest version that this program supports. It must be constant, and
 	// may be called from any goroutine. A replica halts rather than use a newer version.

@@ -39,7 +39,7 @@ func follow(t *testing.T, c *cluster.Cluster, page, heading string) {
 func TestKubeAPIServerCompactsInsideASpace(t *testing.T) {
 	program := need(t, "KUBE_APISERVER", "kube-apiserver", "conda-forge's kubernetes-server")
 	c := cluster.Start(t, cluster.Options{})
-	follow(t, c, "etcd-migration.md", "Kubernetes as a tenant")
+	follow(t, c, "etcd.md", "Kubernetes as a tenant")
 	addr := c.StartProxy("--key", "k8s.pem").Addr
 	k, client := newKube(t, program, addr), cluster.Client(t, addr)
 	k.start("2s")
