@@ -7,7 +7,7 @@
 //
 // # Data flow
 //
-// Every arrow is a bounded queue. architecture.md and limits.md say what happens when one is full.
+// Every arrow is a bounded queue. Its declaration says what happens when it is full.
 //
 //	peer readers ─┐                         ┌─> peer senders (transport)
 //	client streams┼─> inbox ─> loop ────────┼─> log writer ─> inbox (Durable)

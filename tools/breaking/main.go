@@ -1,10 +1,21 @@
 // Command breaking compares the API of the working directory with that of the latest release, and checks that
-// CHANGELOG.md lists exactly the names that have been removed or changed. "bash .ci/run breaking" prepares its input,
-// and docs/internals/testing.md explains the rules.
+// CHANGELOG.md lists exactly the names that have been removed or changed. "bash .ci/run breaking" prepares its input.
 //
 // buf finds the breaks in the proto files (proto.go). For Go (golang.go) and the libraries, each tree is described by a
 // listing of facts, and a fact that no longer holds is a break (listing.go). The changelog's table must account for
-// them all (changelog.go).
+// them all (changelog.go). Additions need no record.
+//
+// That table has the header "| removed or changed name | what to do |", and stands above the section of the latest
+// release. The first cell of a row holds one or more names in backticks:
+//
+//   - A Go name has the package, type and member, as in config.Config.Nodes. A removed type covers its members.
+//   - A protobuf name is given in full, as in pbft.v1.Hello.index, and covers the Go names generated from it.
+//   - A library's name has the class and member, and covers the other library's name if that is spelt alike.
+//
+// A type of a package that the manual does not teach is compared by its name alone, so it may move, but its members
+// count if a taught package has an alias for it. The libraries' listers, client/python/tests/names.py and
+// client/typescript/test/names.ts, compare types as text. A parameter that accepts a further type therefore needs a row
+// too, which says that nothing has to be done.
 package main
 
 import (

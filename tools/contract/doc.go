@@ -6,5 +6,13 @@
 // reads must agree with it (reads_test.go), and so must the mirrors that have run throughout (mirrors_test.go).
 // refusals_test.go checks that each entrance tells a refusal from a success.
 //
-// Run it with "bash .ci/run contract". See docs/internals/testing.md.
+// Each job that has an idempotency key finally takes it to another entrance, where the same operation must get the
+// first result, and a different one must be refused. A job that is left without an outcome fails the test. A call with
+// neither a key nor a number cannot be retried if its answer is lost, so it may leave one result that nobody was told.
+// The entrances that take unsigned requests at a replica get a second cluster without keys.
+//
+// "bash .ci/run contract" runs a few situations. "make contract" runs them all, repeats them with distant replicas,
+// and mixes in the latest release's replicas, clients and proxy. The script named run can select one situation, or test
+// another checkout. To add an entrance, add a row to entrances_test.go, with a caller that can prepare and send a
+// request.
 package contract

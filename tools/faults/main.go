@@ -19,6 +19,8 @@
 //   - a replica that was away does not catch up in time.
 //
 // The limits on pauses grow if the machine itself stalls (stalls.go). The cases in delay.go have limits of their own.
+// In the cases with locks, fencing numbers must rise, and the times at which two holders' checks say "held" must not
+// overlap.
 //
 // The exit code is 0 if every case passed, 1 if one failed, 2 for an invalid command line, and 130 after a signal.
 //

@@ -22,6 +22,19 @@
 // checks the answers to its writes and reads (application.go), and to those that use numbers (load.go). The log must
 // agree with the ledger (history.go), and the feeds and mirrors with the log (followers.go). The proxy keeps
 // its file until that fails, and must have raised its alert by then (proxy.go).
+//
+// After each step, the test restarts some or all replicas, and takes and verifies a backup file. A restore takes
+// answers back, and so does a seal whose only survivor has lagged, or which replays the log with a corrected server.
+// The test allows for exactly the losses that the operators have accepted.
+//
+// Every fourth seed founds its cluster with the latest release. Its operators upgrade one replica at a time under load,
+// and may go back in the same way until they have raised the rules. Half of these clusters begin with version 0 of the
+// rules, so the longest way up is tested even if no version is new. The gate's seed upgrades, goes back and upgrades
+// again. A change to the planner alters what a seed does, so the gate first checks the plans of its seeds, and names
+// others if they no longer suit.
+//
+// The test needs Linux, curl and whatever the libraries run on, but not root. A seed that fails keeps the hosts' logs
+// and data.
 package main
 
 import (

@@ -3,6 +3,23 @@
 // Which operations are valid, the errors for all others, and the bytes of every result are replicated state since
 // version 6 of the rules, which later versions have extended. They must not change with the release of Go, so replicas
 // do not use encoding/json for them.
+//
+// # Adding an operation
+//
+// A new operation needs a version of the rules that has not been released. The history holds no changes for kv, so
+// every write must be derivable from its operation and its result. That is why add returns its sum.
+//
+//  1. In grammar.go, add the form to that version's grammar, or to its steps. If the version has no grammar yet, add
+//     one with steps of its own, list it in grammars, and say there what it adds, for the advice to older clusters.
+//  2. Read any new field in parse.go, and write it in encode.go, with the fields sorted. If the verb only reads, list
+//     it in [Op.Writes]. If it returns values, measure them in server/internal/kvstate.
+//  3. Derive its writes in change.go. Until you do, its batches are gaps, which make the mirrors start afresh.
+//  4. Execute it in server/statemachine/kv: a step in plan.go, and an operation in json.go.
+//  5. Add it to the model in internal/testing/kvmodel. The tests of server/statemachine/kv fail until the model, the
+//     store and the derived mirror agree.
+//  6. Pin its encoding and errors in parse_test.go, with those that the earlier version gives.
+//  7. Offer it in client/pbftkv, the two libraries and client/command, with the same bytes, so that a write can be
+//     repeated through any of them. Describe it in docs/kv.md and docs/internals/encoding.md.
 package kvop
 
 import (

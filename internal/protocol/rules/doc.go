@@ -20,6 +20,22 @@
 //
 // The file testdata/texts.txt and the golden vectors in server/replica/testdata/results pin the texts.
 //
+// # Adding a version
+//
+// Any change to what execution computes needs a new version, unless the newest has not been released yet. Begin it in a
+// commit of its own:
+//
+//  1. Raise [Latest]. New clusters, the simulator and package replicatest follow it by themselves.
+//  2. Add a file like version9.go with a constant for each feature, and list it below. Code compares the version in
+//     force with such a constant, and keeps the old behaviour below it, byte for byte.
+//  3. Set rules_version in pbft.yaml and examples/keyless.yaml.
+//  4. Add a row to the table of releases in docs/upgrade.md, and renew the examples on that page.
+//  5. Describe the version in docs/internals/encoding.md, and its effects on users in CHANGELOG.md.
+//  6. Run "go test ./internal/cluster/config ./docs".
+//
+// Test each feature under both versions, and across the raise. If the raise can make a state too full, warn of that in
+// the plan, as client/pbftclient/admin_charges.go does.
+//
 // # Files
 //
 // Settings:

@@ -1,8 +1,8 @@
 package consensus
 
-// This file holds the rule for low disks (timers.md): timers and new writes stop while some disk is low, and too few
-// running voters have enough free space to form a quorum. The cluster would otherwise lose its quorum when those disks
-// filled up. Faulty replicas cannot bring that about on their own, because the correct ones are a quorum.
+// This file holds the rule for low disks (flow-control.md): timers and new writes stop while some disk is low, and too
+// few running voters have enough free space to form a quorum. The cluster would otherwise lose its quorum when those
+// disks filled up. Faulty replicas cannot bring that about on their own, because the correct ones are a quorum.
 
 // onDiskSpace notes whether this replica's disk is low, and tells the peers when that changes.
 func (r *Replica) onDiskSpace(low bool) {

@@ -9,6 +9,13 @@ import (
 // This file limits what saturation excuses (flow-control.md section 8.3). However busy a correct primary is,
 // selectGroups serves the owners in turn. Once it has a small group of an owner that it has no reason to hold back, it
 // gives no other owner a second turn first.
+//
+// A correct primary does sometimes skip an owner, so the check makes these exceptions:
+//
+//   - An owner sits out rounds after a large group, so the check ignores large groups and those sent soon after one.
+//   - A costly owner rests, so the check ignores it.
+//   - An owner's requests in flight are limited, so the count begins afresh whenever one of its groups is executed.
+//   - The primary may have had no room for the group, so it is offered again if its owner has been served since.
 
 const (
 	// lapQuanta is the number of quanta that an owner cannot complete in one turn. The first may be completed by the

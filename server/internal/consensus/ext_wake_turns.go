@@ -5,9 +5,9 @@ import (
 	"github.com/pbft-go/pbft/server/internal/cputime"
 )
 
-// This file holds the application's timers to the limits that requests have (timers.md). Cheap timers fire in whichever
-// batch comes next. Expensive ones take turns with the clients, in batches of their own, and rest when they have used
-// up their budget. All of them wait while disks are low (ext_disks.go).
+// This file holds the application's timers to the limits that requests have (flow-control.md). Cheap timers fire in
+// whichever batch comes next. Expensive ones take turns with the clients, in batches of their own, and rest when they
+// have used up their budget. All of them wait while disks are low (ext_disks.go).
 
 // lateUS is how long a rest must delay a timer before the timers count as being behind.
 const lateUS = 100_000

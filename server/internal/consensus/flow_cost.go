@@ -13,6 +13,9 @@ import (
 // proposes (takeTurn). It keeps the work that is ahead of a newcomer short, and otherwise gives the time to whoever has
 // work. An owner rests only after a turn that could not be kept short. Every replica measures what each owner's
 // requests cost (chargeCosts), so that the backups can tell a justified delay from starvation (excuseCostly).
+//
+// An owner whose turns stay just below turnTicks never rests. It can make each request of a light name wait for that
+// long, and several such owners add up.
 
 const (
 	// An owner floods if it has more than flood requests pending, and floodFactor times as many as all others.

@@ -12,8 +12,35 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// The tests in speed_*_test.go compare the replicas with the bounds that flow-control.md states. They use
-// the default settings of pbft.yaml and a network that loses nothing.
+// The tests in speed_*_test.go enforce the bounds below, and the deadlines that flow-control.md states. They use the
+// default settings of pbft.yaml, 25 ms between sites, and a network that loses nothing. The bounds hold for the tactics
+// tried, and are not proofs. Any one replica can prevent the early commit, so "the throughput" is that of a healthy
+// cluster without it, which the tests take to be 0.8 of the throughput with it.
+//
+//   - Values of 1 MB over 20 Mbit/s, with 4, 7 and 13 replicas, cause no accusation, and use 0.8 of the link.
+//   - With four links of 50 Mbit/s and three of 5, they cause no accusation and use 0.7 of a slow link, unless clients
+//     fill it with retries.
+//   - Under those loads, a small request takes at most 2T plus the time to send two values.
+//   - Over 20 Mbit/s, small writes beside four uploads of 200 KiB through another proxy of their name take at most
+//     2.5 s, and cause no view change.
+//   - A client that chooses its ids, numbers and sizes to mislead the backups causes no view change.
+//   - Two clients that overload the cluster get equal bytes within 10 %.
+//   - A faulty backup that does not rejoin causes no view change, and leaves 0.9 of the throughput. Nor does it cause
+//     one with a client that fills the links, with refused groups to repeat, while the primary's disk stalls for
+//     0.45 s, or while another backup is cut off.
+//   - A primary whose disk or application hangs causes one pause, of 1.4 s within a site, and of 3.2 s with 50 ms
+//     between sites.
+//   - A primary that stalls, or neglects a backup, leaves 0.6 of the throughput over five minutes.
+//   - A primary that holds small requests stays within the limits in docs/performance.md.
+//   - With primary_term, a primary that holds any request leaves 0.6 of the throughput over a round of terms, also on a
+//     local network.
+//
+// Many tests of L9 add a faulty backup that accuses all the time, so that with four replicas a single mistaken backup
+// would depose the primary. "-run SpeedSeeds -seeds 200" checks L9 and L10 for randomly drawn links, loads and liars.
+//
+// The simulator leaves out the buffers of the sockets and of the network, in which a vote cannot overtake anything. If
+// other traffic leaves a backup much less than 3.3 Mbit/s of the primary's link, those buffers can delay its votes by a
+// second or more. The primary then looks like one with a poor link, and may be replaced.
 
 const millisecond = 1000
 

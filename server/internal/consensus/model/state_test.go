@@ -3,6 +3,15 @@
 //
 // The model follows one sequence number, n. conduct_test.go finds everything that one replica can do in a view,
 // decide_test.go finds the ways in which a view can begin, and search_test.go combines the two, view after view.
+// The number of states is finite, because the search merges those that differ only in the names of replicas and
+// batches, or in view numbers that no decision can tell apart. Recording and entering a new view are one step, except
+// where the model lets a replica record two new-view messages for one view.
+//
+// By default the search models four replicas, and prints a shortest run for each flaw. The flag -size sets the numbers
+// of replicas, batches and views, where 0 views means no limit:
+//
+//	go test -v ./server/internal/consensus/model
+//	go test -v ./server/internal/consensus/model -run Larger -size 4,3,4
 package model
 
 import (

@@ -17,6 +17,11 @@
 //
 // The command must be run from the root of the repository. It exits with 1 if a mutation is
 // not caught.
+//
+// To look for rules that no test enforces, run gremlins for Go, or Stryker for TypeScript, on a
+// copy of the code that decides what a client believes. Gremlins only swaps operators, so also try
+// dropping each condition. Most survivors affect only wording or speed. Give each of the others a
+// quick test, in both libraries if they share the rule.
 package main
 
 import (
