@@ -60,4 +60,6 @@
 //
 // When a cluster has many clients with few requests in flight each, a Client keeps only its stream to the
 // primary, and the other replicas vouch for the results through that stream; see [Streams].
+//
+// The connections go through the HTTP proxy in HTTPS_PROXY, unless NO_PROXY lists the replicas' hosts.
 package pbftclient

@@ -33,7 +33,7 @@ export interface Config {
   readonly clientWindow: number;
   /** The cluster has reached at least this version of the rules. */
   readonly rulesVersion?: number;
-  /** The name of the cluster's application, if it is known. */
+  /** The name of the cluster's application. Without it, a client cannot refuse calls that the application lacks. */
   readonly stateMachine?: string;
   /** The replicas' max_drift in seconds, by default 5. A faulty primary can shorten a lock by twice this much. */
   readonly maxDrift?: number;

@@ -55,7 +55,10 @@ export async function loadKey(path: string): Promise<Key> {
 /** Closes the connections of a client that the program has dropped. Its calls, locks and feeds all refer to it. */
 const dropped = new FinalizationRegistry<PinnedTransport>((transport) => transport.close());
 
-/** Returns a client that calls the replicas directly, unless `urls` is set. It opens connections as it needs them. */
+/**
+ * Returns a client that calls the replicas directly, unless `urls` is set. It opens connections as it needs them, and
+ * ignores HTTPS_PROXY.
+ */
 export async function connect(options: ConnectOptions): Promise<Client> {
   const config = typeof options.config === "string" ? await loadConfig(options.config) : options.config;
   const key = typeof options.key === "string" ? await loadKey(options.key) : options.key;

@@ -7,7 +7,8 @@ export interface ClientOptions {
   config: Config;
   /**
    * The base URLs of relays, such as `pbft serve`. They see all operations and results, but cannot alter them. A user
-   * and a password in a URL are sent with HTTP's basic authentication.
+   * and a password in a URL are sent with HTTP's basic authentication, and there is no option for a client certificate.
+   * If a private authority has issued a relay's certificate, name the authority's in NODE_EXTRA_CA_CERTS or DENO_CERT.
    */
   urls?: readonly string[] | undefined;
   /** The client's key. Without one, the client cannot submit, and reads with the rights of the relay. */

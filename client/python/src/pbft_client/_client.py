@@ -139,6 +139,8 @@ class Client(_Base):
     The calls of the kv application raise a ConfigError if the cluster runs the application log, etcd or program. Only
     `get`, `list` and `page` also read a program's entries, for which the key needs the right "backup".
 
+    The client ignores HTTPS_PROXY.
+
     Args:
         config: The replicas to trust at first, or the path of pbft.yaml.
         key: The client's key, or the path of its file. Without one, the client cannot submit, and reads with the
@@ -146,7 +148,9 @@ class Client(_Base):
         client_id: The key's name, or an id below it such as "alice/billing". Any number of processes may share
             an id. The default is the name in the key. Without a key, it is the name of the relay's key.
         urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas. A user and a password in
-            a URL are sent with HTTP's basic authentication.
+            a URL are sent with HTTP's basic authentication, and there is no option for a client certificate. If a
+            private authority has issued a relay's certificate, name the authority's in SSL_CERT_FILE. Python may still
+            trust the system's authorities too, unless SSL_CERT_DIR names an empty directory.
         timeout: How long a call may take, in seconds. Each call can override it.
         service: Whether concurrent writes share their signatures, which is several times as fast, and processes that
             get in each other's way move to other ids of their name. It is on unless you set `group_writes`, or a

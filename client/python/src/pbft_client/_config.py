@@ -42,7 +42,10 @@ class Replica:
 
 @dataclass(frozen=True)
 class Config:
-    """The replicas that a client trusts at first."""
+    """The replicas that a client trusts at first.
+
+    If you build one by hand, set `state_machine`, or the client cannot refuse the calls that the application lacks.
+    """
 
     cluster_id: str
     """The cluster id, in hexadecimal."""
