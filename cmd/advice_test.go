@@ -28,9 +28,9 @@ func TestAdviceNamesOnlyCurrentCommandsFlagsAndPages(t *testing.T) {
 func TestWrongAdviceIsFound(t *testing.T) {
 	c := newChecker(t)
 	for text, want := range map[string]string{
-		`run "pbft -c FILE member list --file", or pbftd check`: "",
-		`pbft serve answers, and pbftd does not`:                "",
-		`"Passphrases" in docs/keys.md, docs/keys.md#in-go`:     "",
+		`run "pbft -c FILE member list --file", or pbftd check`:      "",
+		`pbft serve answers, and pbftd does not`:                     "",
+		`"Protect a key" in docs/keys.md, docs/keys.md#with-systemd`: "",
 		`run "pbft stats"`:                    `no command "pbft stats"`,
 		`run pbft stats to see`:               `no command "pbft stats"`,
 		"run \"pbft --key k member\nlsit\"":   `no command "pbft member lsit"`,

@@ -35,7 +35,7 @@ var (
 	// or quote the bytes of formats.
 	notForUsers = regexp.MustCompile(`(^|/)(\.\w.*|testdata|tests?|node_modules|dist|bin|build)$|[_.]test\.\w+$|` +
 		`^(gen|tools|client/internal/liar|server/internal/(sim|testing)|internal/testing)$|` +
-		`^(docs/(api|(upgrade|commands|encoding|log-format)\.md))$`)
+		`^(docs/(api|(upgrade|reference/commands|internals/(encoding|log-format))\.md))$`)
 	textFile = regexp.MustCompile(`\.(md|ya?ml|json|js|ts|py|html|proto|service)$`)
 	verb     = regexp.MustCompile(`%[-+#.\d]*(?:\[(\d+)\])?[a-zA-Z%]`)
 )

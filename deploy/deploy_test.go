@@ -361,7 +361,7 @@ func replaceDiskAndProbe(t *testing.T) (waited bool) {
 
 func TestARollingUpdatePausesEvenIfMinReadySecondsIsIgnored(t *testing.T) {
 	if got := valuesOf(t, "kubernetes/statefulset.yaml", "successThreshold"); !slices.Equal(got, []string{"4"}) {
-		t.Errorf("successThreshold is %q, but docs/install.md promises four probes", got)
+		t.Errorf("successThreshold is %q, want 4, so that a rolling update pauses", got)
 	}
 }
 

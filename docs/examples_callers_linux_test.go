@@ -22,7 +22,7 @@ func TestTheExamplesForCallersRunAsPrinted(t *testing.T) {
 	}
 	installCommands(t)
 
-	t.Run("API", followTheAPIAndItsAlternatives)
+	t.Run("API", followTheAPIAndItsReference)
 	t.Run("demo", followThePagesThatUseTheDemo)
 	t.Run("proxy", followTheProtectedProxy)
 	t.Run("deadline", followTheDisputeAboutADeadline)
@@ -60,9 +60,9 @@ func followThePageOnPrivacy(t *testing.T) {
 	s.run("pbftd init . --app kv")
 	s.run("pbftd --all")
 
-	page := read(t, "privacy.md")
+	page := read(t, "security.md")
 	write := regexp.MustCompile("(?s)```sh\n(test -e .*?)```").FindStringSubmatch(page)[1]
-	s.follow("privacy.md", func(heading string) {
+	s.follow("security.md", func(heading string) {
 		if heading != "Erase it" {
 			return
 		}
@@ -147,7 +147,7 @@ func (s *shell) findEveryWriteInTheAccessLog(page string) {
 	s.expect(proven, "operation: "+strings.Join(want, "\noperation: "))
 }
 
-func followTheAPIAndItsAlternatives(t *testing.T) {
+func followTheAPIAndItsReference(t *testing.T) {
 	s := newClone(t)
 	s.follow("api.md", func(heading string) {
 		if heading == "With keys" {
@@ -157,12 +157,12 @@ func followTheAPIAndItsAlternatives(t *testing.T) {
 	})
 	s.repeatTheCallsOfTheAPIGuide(":8080")
 
-	// The first alternative uses the cluster that the guide has left running.
-	s.follow("alternatives.md", func(heading string) {
+	// The direct calls use the cluster that the guide has left running.
+	s.follow("reference/requests.md", func(heading string) {
 		switch heading {
 		case "The original client":
 			s.interrupt()
-		case "Other ways to read":
+		case "Other calls":
 			s.expectReplies(4)
 			s.interrupt()
 		}
@@ -196,10 +196,7 @@ func followThePagesThatUseTheDemo(t *testing.T) {
 	banner := s.run("pbftd demo")
 	s.run("cd " + demoDir.FindStringSubmatch(banner)[1])
 
-	pages := []string{
-		"retries.md", "kv.md", "locks.md", "numbers.md", "clients.md", "feeds.md", "history.md", "reference/scripting.md",
-	}
-	for _, page := range pages {
+	for _, page := range []string{"kv.md", "feeds.md", "reference/scripting.md"} {
 		s.follow(page, func(string) {})
 	}
 }

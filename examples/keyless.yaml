@@ -1,4 +1,5 @@
-# A key-value store without keys (docs/alternatives.md). It authenticates nobody, and forgets its data when it stops.
+# A key-value store without keys (docs/reference/requests.md). It authenticates nobody, and forgets its data when it
+# stops.
 nodes:
     - {host: localhost, port: 30000}
     - {host: localhost, port: 30001}

@@ -26,7 +26,7 @@ func (p *program) evidenceCommand() *cobra.Command {
 		Short: "Print the signed evidence against faulty replicas",
 		Long: `evidence collects the false or contradictory statements that replicas have signed,
 and prints them as one line of JSON. Anybody who has the cluster's founding file can
-check them with "` + p.names.Self + ` verify FILE". It needs the read right. See docs/dissent.md.`,
+check them with "` + p.names.Self + ` verify FILE". It needs the read right. See docs/troubleshooting.md.`,
 		Args: cli.Args(0, 0, "no arguments"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
 			if c.cfg == nil || !c.cfg.Keyed() {
@@ -114,7 +114,7 @@ func (p *program) warnOfDissent(c *cluster) {
 	for _, x := range c.open {
 		if client, ok := x.(*pbftclient.Client); ok {
 			for _, d := range client.Dissent() {
-				p.names.Notef(p.stderr, "warning: replica %d sent false %s, and was outvoted (see docs/dissent.md)",
+				p.names.Notef(p.stderr, "warning: replica %d sent false %s, and was outvoted (see docs/troubleshooting.md)",
 					d.Replica, d.Kind)
 			}
 		}

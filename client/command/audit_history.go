@@ -27,7 +27,7 @@ have keys. If a part of the history has been trimmed or lost, a line says so in 
 place. A key needs the right history and, for a program, also backup.
 
 The replicas read their whole history, so a search can take minutes while they are busy.
-It then shows its progress on standard error. docs/history.md has details.
+It then shows its progress on standard error. docs/feeds.md#who-changed-an-entry has details.
 
 Exit codes: 0 done, also with a gap; 1 too few replicas answer; 2 the command line is
 wrong; 3 the key lacks a right, or the cluster keeps no such history.`

@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/internal/wire"
 )
 
-// postdating is how far a faulty primary can set the agreed time ahead (docs/time.md).
+// postdating is how far a faulty primary can set the agreed time ahead (docs/production.md#clocks).
 const postdating = 250 * time.Millisecond
 
 // datesJSON is what verify --json adds for a dated receipt.

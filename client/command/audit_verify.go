@@ -36,7 +36,7 @@ the client's name proves its organisation, as erp@north does, verify prints that
 FILE may also hold a signed answer to a read, which needs a quorum, or the JSON
 response to a call with "prove": true. For a dated receipt, verify also prints the time
 by which the request had certainly been executed, and the agreed time of its batch.
-See docs/receipts.md.
+See docs/audit.md#receipts.
 
 A receipt carries the proofs of all earlier changes of keys, so the founding file
 verifies it. After a seal or a restore, use the file with which the cluster began

@@ -29,7 +29,7 @@ keep their keys and their data. One that still runs at its old address stops by 
 so the others must form a quorum.
 
 Without arguments, move records the addresses in the configuration file, as far as the
-replicas already use them. That completes a change of all addresses (docs/network.md).`,
+replicas already use them. That completes a change of all addresses (docs/production.md#network).`,
 		Args: cli.Args(0, config.MaxNodes, "at most one address for each replica"),
 	}
 	peerPort := cmd.Flags().Uint16("peer-port", 0, "the `PORT` at which the other replicas connect "+

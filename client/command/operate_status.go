@@ -58,7 +58,8 @@ Exit codes: 0 a quorum answered or, with --wait, the wait has succeeded; 3 with
 		},
 		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.status(ctx, c, &o) }),
 	}
-	cmd.Flags().BoolVar(&o.json, "json", false, "print one line of JSON for each replica (see docs/reference/scripting.md)")
+	cmd.Flags().BoolVar(&o.json, "json", false,
+		"print one line of JSON for each replica (see docs/reference/scripting.md)")
 	cmd.Flags().BoolVar(&o.watch, "watch", false, "repeat every second")
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until every replica is healthy")
 	cmd.Flags().DurationVar(&o.timeout, "timeout", waitTimeout, "with --wait, give up after this `DURATION`")

@@ -43,7 +43,7 @@ func (p *program) serveCommand() *cobra.Command {
 with this client's key. It passes on only results that f+1 replicas agree on. A
 caller with client id 7 appears in the cluster as NAME/7, where NAME is the key's name.
 For a write without a client id, the proxy chooses the id and the request number.
-A caller that asks for signed answers need not trust the proxy; see docs/receipts.md.
+A caller that asks for signed answers need not trust the proxy; see docs/audit.md#receipts.
 
 Proxies behind one load balancer must have the same name, because a retry under another
 name is a new write. A stopping proxy finishes the calls that it has accepted. If the

@@ -42,7 +42,7 @@ func (p *program) lockCommand() *cobra.Command {
 		Short: "Run a command while holding a lock",
 		Long: `lock waits until it has the lock KEY, runs COMMAND, and releases the lock. Meanwhile,
 it renews the lock. COMMAND finds its fencing number in $PBFT_FENCE, and the value of KEY
-in $PBFT_LOCK_TOKEN. docs/kv.md says when you need them, and docs/locks.md has recipes
+in $PBFT_LOCK_TOKEN. docs/kv.md says when you need them, and docs/kv.md#locks has recipes
 for cron and systemd.
 
 COMMAND runs as it would under flock, with these differences:

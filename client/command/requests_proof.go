@@ -79,7 +79,8 @@ type answerJSON struct {
 func (p *program) verifyAnswer(cfg *config.Config, name string, a *pbftv1.Answer, asJSON bool) error {
 	refuse := func(err error) error {
 		return p.reportInvalid(asJSON, fmt.Errorf("%s is not valid under %s: %w\n"+
-			"unless it is forged or damaged, it needs another file: see docs/reference/configuration.md", name, p.options.config, err))
+			"unless it is forged or damaged, it needs another file: see docs/reference/configuration.md",
+			name, p.options.config, err))
 	}
 	if a.GetSubject() == pbftv1.Subject_SUBJECT_DATED_RECEIPT {
 		proof, err := checkDated(cfg, a)

@@ -26,7 +26,7 @@ POST /v1/submit. If OP is - or missing, the operation is standard input, as for 
 
 Name the write with --idempotency-key, and you can retry it by signing and posting it
 again. Anybody who has the body can have the operation executed, but only once and only
-unchanged. For retries without an idempotency key, see docs/numbers.md.
+unchanged. For retries without an idempotency key, see docs/reference/requests.md#request-numbers.
 
 With --number, sign contacts no replica, so the private key may be kept on a machine
 without a network. Note that curl trusts the one replica that answers, whereas submit

@@ -59,7 +59,7 @@ The result is printed byte for byte, and followed by a newline only on a termina
 
 Name the write with --idempotency-key, and you can repeat the command after any failure:
 the operation is executed only once, and each run prints the first result. Without it,
-each command is a new request. docs/numbers.md explains --number, --session and --since.
+each command is a new request. docs/reference/requests.md#request-numbers explains --number, --session and --since.
 
 Exit codes: 0 executed; 3 refused; 4 the outcome is unknown; 5 expired, and may
 have been executed; 6 never executed, because its number is used or closed;

@@ -79,7 +79,7 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	f.passwords.defineTokens(fs)
 	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
 	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
-	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/etcd.md describes")
+	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/reference/etcd.md describes")
 	fs.DurationVar(&o.NotifyInterval, notifyFlag, NotifyInterval, "the `TIME` between progress notifications")
 	fs.IntVar(&o.MaxTxnOps, "max-txn-ops", op.MaxTxnOps, "allow `N` operations in a transaction")
 	fs.IntVar(&o.MaxRequestBytes, "max-request-bytes", DefaultRequestBytes,
@@ -156,7 +156,7 @@ func (f *Flags) WarnOfIgnoredEnv(log *slog.Logger) {
 		}
 	}
 	if ignored != nil {
-		log.Warn("some of etcd's environment variables have no effect on this command; see docs/etcd-migration.md",
+		log.Warn("some of etcd's environment variables have no effect on this command; see docs/reference/etcd.md",
 			"ignored", strings.Join(ignored, ","))
 	}
 }
@@ -164,7 +164,7 @@ func (f *Flags) WarnOfIgnoredEnv(log *slog.Logger) {
 // FlagError is the handler of errors in the flags of a command that takes etcd's.
 func FlagError(_ *cobra.Command, err error) error {
 	if _, unknown := errors.AsType[*pflag.NotExistError](err); unknown {
-		err = fmt.Errorf("%w; docs/etcd-migration.md says which of etcd's flags to remove", err)
+		err = fmt.Errorf("%w; docs/reference/etcd.md says which of etcd's flags to remove", err)
 	}
 	return cli.Misused(err)
 }

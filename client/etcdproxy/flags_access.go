@@ -123,7 +123,7 @@ func (f *Flags) CheckImported(c *config.Config) error {
 			GenerateFlag)
 	}
 	return cli.BadConfig(fmt.Errorf("the data of the cluster in %s needed a password in etcd, so %s; to serve it "+
-		"without passwords, use --%s, or see docs/etcd-migration.md#keep-your-passwords", c.File, remedy, AnonymousFlag))
+		"without passwords, use --%s, or see docs/etcd.md#keep-your-passwords", c.File, remedy, AnonymousFlag))
 }
 
 // ImportedUsers returns where an import leaves a cluster's users, and reports whether its data needed a password.

@@ -253,7 +253,7 @@ func adviceFor(method string) string {
 	switch {
 	case service == "/etcdserverpb.Auth/":
 		return `list the users in the proxy's --users-file; in place of roles, give each proxy a key with "pbft grant", ` +
-			"as in docs/etcd-migration.md"
+			"as in docs/etcd.md"
 	case service == "/etcdserverpb.Cluster/":
 		return `change the replicas with "pbft member"`
 	case name == "MoveLeader":
@@ -261,5 +261,5 @@ func adviceFor(method string) string {
 	case name == "Downgrade":
 		return "see docs/upgrade.md for the versions of a cluster"
 	}
-	return "docs/etcd.md lists the supported calls"
+	return "docs/reference/etcd.md lists the supported calls"
 }

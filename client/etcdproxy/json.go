@@ -73,7 +73,7 @@ func refuseGRPC(next http.Handler) http.HandlerFunc {
 		writeJSON(w, http.StatusHTTPVersionNotSupported, map[string]any{
 			"code": codes.Unimplemented,
 			"message": "pbft: gRPC needs HTTP/2, or HTTP/1.1 with the header \"TE: trailers\", and gRPC-Web is not " +
-				"served: configure the load balancer for gRPC, as in docs/balancers.md",
+				"served: configure the load balancer for gRPC, as in docs/proxy.md#behind-a-load-balancer",
 		})
 	}
 }

@@ -35,6 +35,6 @@ func (p *proxy) checkRequestLimit(ctx context.Context) {
 
 	if limit := settings.MaxOperationBytes(); limit > 0 && p.o.requestBytes() > limit {
 		p.o.Logger.Warn("--max-request-bytes is above the cluster's limit, so larger requests will still fail; "+
-			"raise max_batch_bytes as docs/etcd.md#limits describes", "max_request_bytes", p.o.requestBytes(), "limit", limit)
+			"raise max_batch_bytes as docs/reference/etcd.md describes", "max_request_bytes", p.o.requestBytes(), "limit", limit)
 	}
 }

@@ -51,7 +51,7 @@ func MoveReplicas(moves ...Move) Edit {
 		err := m.checkRemaining(p.After)
 		if err != nil && stopping.Len() > 1 {
 			return notYetError{fmt.Errorf("%s are not known to run at the new addresses, and the others are no quorum: "+
-				"move one at a time, or follow \"Change all addresses\" in docs/network.md", quorum.Names(stopping))}
+				"move one at a time, or follow \"Change all addresses\" in docs/members.md", quorum.Names(stopping))}
 		}
 		return err
 	}}

@@ -70,7 +70,7 @@ func (source namesSource) warnings(from, to *config.Config) (lines []string) {
 		return nil
 	}
 
-	const unlessIDs = ", unless it uses pbft.organisation_id (see docs/programs.md#organisations-that-are-renamed)"
+	const unlessIDs = ", unless it uses pbft.organisation_id (see docs/programs.md#roles-by-organisation)"
 	keptID := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		next := renamed[name]

@@ -25,7 +25,7 @@
 // session's first number from the clock, and counts upwards.
 //
 // [Session.Prepare], [Session.Send] and [Session.SubmitNumber] retry a write that has no idempotency key, as
-// docs/numbers.md describes.
+// docs/reference/requests.md#request-numbers describes.
 //
 // # Keys
 //

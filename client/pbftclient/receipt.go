@@ -134,7 +134,7 @@ func (s *Session) collectReceipt(ctx context.Context, view *clusterview.View, nu
 			lacking := disagreement.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })
 			if view.Voters().Decide(lacking) {
 				return nil, tooOld(fmt.Sprintf("pbftclient: request %d of client %q is too old for a receipt, "+
-					"or was never executed: it is not in the replicas' history (see docs/receipts.md)", number, s.id))
+					"or was never executed: it is not in the replicas' history (see docs/audit.md#receipts)", number, s.id))
 			}
 			continue
 		}

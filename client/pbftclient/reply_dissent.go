@@ -51,7 +51,7 @@ func (k *conn) member() evidence.Member { return evidence.Member{Index: k.index,
 func (c *Client) outvoted(replicas quorum.Set, kind string) {
 	for i := range replicas.All() {
 		if n, log := c.dissent.book.Note(c.conns[i].member(), kind); log {
-			c.log.Warn("outvoted a faulty replica (see docs/dissent.md)", "replica", i, "kind", kind, "times", n)
+			c.log.Warn("outvoted a faulty replica (see docs/troubleshooting.md)", "replica", i, "kind", kind, "times", n)
 		}
 	}
 }

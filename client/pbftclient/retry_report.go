@@ -7,7 +7,7 @@ import (
 )
 
 // The backups cannot time a request that only the primary has received. A client that has been kept waiting therefore
-// says so in its next request, and the replicas tell their operators (docs/internals/waits.md).
+// says so in its next request, and the replicas tell their operators (docs/internals/flow-control.md#long-waits).
 
 const (
 	// A wait is reported if it reaches leastReported, and exceeds what the client's own position explains: that is

@@ -24,7 +24,7 @@ type LockOptions struct {
 	//
 	// A faulty primary can make the key expire early by a margin of 2 × max_drift + view_change_timeout + 250 ms, which
 	// the holder subtracts. The default is 22.75 seconds more than the margin, and the minimum 7.25 seconds more. The
-	// two settings are those that [pbftclient.FromConfig] was given, and otherwise their defaults; see docs/locks.md.
+	// two settings are those that [pbftclient.FromConfig] was given, and otherwise their defaults; see docs/kv.md#locks.
 	TTL time.Duration
 
 	// Counter is the key that counts the fencing numbers. The default is the lock's key followed by "/fence".
@@ -45,7 +45,7 @@ const (
 	releaseGrace = 2 * time.Second
 )
 
-// lockTerms describe a lock, and send the operations of the recipe in docs/locks.md.
+// lockTerms describe a lock, and send the operations of the recipe in docs/kv.md#locks.
 type lockTerms struct {
 	store   *Store
 	client  privateapi.Locking

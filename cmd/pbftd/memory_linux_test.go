@@ -26,7 +26,7 @@ const kib, mib = 1 << 10, 1 << 20
 // pushed back, either at a limit or, on a slow machine, after a timeout.
 type flood func(l *lab, p port, bytes int) bool
 
-// Each case offers a process more than it may hold. The peaks are those in docs/internals/limits.md.
+// Each case offers a process more than it may hold. The peaks are for a small state and GOMEMLIMIT=256MiB.
 func TestCallersCannotUseUpTheMemoryOfAProcess(t *testing.T) {
 	longtest.Slow(t)
 	programs := build(t)

@@ -87,7 +87,7 @@ spec:
             timeoutSeconds: 5
             successThreshold: 4
             failureThreshold: 2
-          # This is enough for the default max_state_bytes with small values; see docs/memory.md. There
+          # This is enough for the default max_state_bytes with small values; see docs/production.md#memory. There
           # is no CPU limit, because a throttled primary slows down the whole cluster. The memory request
           # equals the limit, because a node evicts pods that exceed their requests first.
           resources:

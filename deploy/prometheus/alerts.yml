@@ -38,7 +38,7 @@ groups:
           summary: The replicas of {{ $labels.job }} refuse new writes.
           description: >-
             A disk is low, and fewer than a quorum of replicas are running with enough free space. "pbft status" names
-            the others. Start any that have stopped, and free some space as docs/disks.md describes.
+            the others. Start any that have stopped, and free some space as docs/operations.md#disks describes.
 
       - alert: PBFTNoFaultTolerance
         expr: |
@@ -85,7 +85,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that replica {{ $labels.peer }} contradicted what was agreed."
           description: >-
-            Confirm this with "pbft status", export any proof with "pbft evidence", and see docs/dissent.md.
+            Confirm this with "pbft status", export any proof with "pbft evidence", and see docs/troubleshooting.md.
 
       - alert: PBFTEquivocation
         expr: |
@@ -101,7 +101,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that replica {{ $labels.peer }} contradicted itself."
           description: >-
-            Either that replica is faulty, or two processes are running with its key. See docs/dissent.md.
+            Either that replica is faulty, or two processes are running with its key. See docs/troubleshooting.md.
 
       - alert: PBFTSlowPrimaryReplaced
         expr: |
@@ -125,7 +125,7 @@ groups:
           description: >-
             The primary is holding requests back, or its host or links are too slow. Replace it with "pbft handover".
             If it will not give way, f+1 operators must run "pbft --key replica.pem accuse PRIMARY", which
-            "pbft status" prints with the primary's index. See docs/monitoring.md#long-waits.
+            "pbft status" prints with the primary's index. See docs/operations.md#long-waits.
 
       # A replica may change its mind about the cause, so the last part keeps quiet only while PBFTSlowPrimary fires.
       - alert: PBFTLongWaits
@@ -148,7 +148,7 @@ groups:
           description: >-
             "pbft status" says whether the load explains the waits. If so, reduce it. A primary can also use the load
             as a cover, so try another with "pbft handover". If it will not give way, f+1 operators must run
-            "pbft --key replica.pem accuse PRIMARY". See docs/monitoring.md#long-waits.
+            "pbft --key replica.pem accuse PRIMARY". See docs/operations.md#long-waits.
 
       - alert: PBFTProposalOpen
         expr: |
@@ -161,7 +161,7 @@ groups:
           severity: warning
         annotations:
           summary: A proposal is waiting for the administrators.
-          description: Read it with "pbft proposals", and approve or reject it. See docs/administrators.md.
+          description: Read it with "pbft proposals", and approve or reject it. See docs/members.md.
 
   - name: pbft-replica
     rules:
@@ -241,7 +241,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is almost full.
           description: >-
-            The replica will soon refuse requests. See "A full disk" in docs/disks.md.
+            The replica will soon refuse requests. See "A full disk" in docs/operations.md.
 
       - alert: PBFTClockSkew
         expr: topk by (job, instance) (1, increase(pbft_clock_skews_total[10m]) > 0)
@@ -261,7 +261,7 @@ groups:
           summary: The agreed time is ahead of the clock of {{ $labels.instance }}.
           description: >-
             If all replicas report this, their clocks were set back, and below rules_version 3 no lease or timer
-            expires. See docs/time.md.
+            expires. See docs/production.md#clocks.
 
       - alert: PBFTStateMismatch
         expr: topk by (job, instance) (1, increase(pbft_state_mismatches_total[10m]) > 0)
@@ -320,7 +320,7 @@ groups:
           severity: warning
         annotations:
           summary: The state of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of max_state_bytes.
-          description: Writes that do not fit are refused. Delete data, or raise the limit; see docs/memory.md.
+          description: Writes that do not fit are refused. Delete data, or raise the limit; see docs/production.md.
 
       - alert: PBFTClientTableFillingUp
         expr: |
@@ -350,7 +350,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports names that use at least 80 % of their client ids."
           description: >-
-            "pbft status" lists them. See "Running out of client ids" in docs/clients.md.
+            "pbft status" lists them. See "Running out of client ids" in docs/reference/requests.md.
 
       - alert: PBFTIdempotencyKeysFillingUp
         expr: |
@@ -368,7 +368,7 @@ groups:
           summary: "{{ $labels.instance }} reports idempotency keys at {{ $value | humanizePercentage }} of their memory."
           description: >-
             New keys that do not fit are refused. "pbft status" names the client, and a retention that would fit. See
-            docs/retries.md.
+            docs/api.md#retries.
 
       # The command is left out of the alert's labels, so that new advice does not restart the alert. The description
       # quotes it only if more than a third of the replicas give the same one.
@@ -393,7 +393,7 @@ groups:
             $labels.job $labels.name -}}
             {{ with printf "3 * count by (command) (%s) > scalar(count(group by (instance) (up{job=%q})))" $reports $labels.job
             | query }}Run "{{ . | first | label "command" }}" with the client's or its administrator's key
-            {{- else }}Do what "pbft status" advises{{ end }}, or raise idempotency_memory. See docs/retries.md.
+            {{- else }}Do what "pbft status" advises{{ end }}, or raise idempotency_memory. See docs/api.md#retries.
 
       - alert: PBFTTimersFailing
         expr: |
@@ -407,7 +407,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports that the program's timers keep failing."
-          description: The events with the topic program/fault give the reasons. See docs/time.md.
+          description: The events with the topic program/fault give the reasons. See docs/programs.md#timers.
 
       - alert: PBFTTimersAlwaysDue
         expr: |
@@ -421,7 +421,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports that timers are always due."
-          description: A timer may keep setting itself to the past. The log names a key. See docs/time.md.
+          description: A timer may keep setting itself to the past. The log names a key. See docs/production.md#clocks.
 
       - alert: PBFTTimersSuspended
         expr: |
@@ -435,7 +435,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports that timers and leases are suspended."
-          description: Too many disks are low. Free some space, as docs/disks.md describes.
+          description: Too many disks are low. Free some space, as docs/operations.md#disks describes.
 
       - alert: PBFTQuotaNearlyFull
         expr: |
@@ -496,7 +496,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} lacks a part of the history that has too few copies."
-          description: Replace no disk. "pbft status" names the replicas that hold it; see docs/disks.md.
+          description: Replace no disk. "pbft status" names the replicas that hold it; see docs/operations.md#disks.
 
       - alert: PBFTHistoryLost
         expr: topk by (job, instance) (1, pbft_history_lost_batches > 0)
@@ -505,7 +505,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} lacks a part of the history that no other replica holds."
-          description: Keep the backups that have it. "pbft status" names the batches; see docs/disks.md.
+          description: Keep the backups that have it. "pbft status" names the batches; see docs/operations.md#disks.
 
       - alert: PBFTHistoryIncomplete
         expr: topk by (job, instance) (1, pbft_history_missing_batches > 0)
@@ -534,7 +534,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps refusing requests because of overload."
-          description: Reduce the load, or use docs/tuning.md to find out what limits the cluster.
+          description: Reduce the load, or use docs/production.md#tuning to find out what limits the cluster.
 
   # These rules ignore the replicas' jobs, so that a replica cannot pose as a proxy.
   - name: pbft-proxy

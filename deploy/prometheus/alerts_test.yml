@@ -605,11 +605,11 @@ tests:
               summary: New idempotency keys of shop will be refused in 2h 20m 0s.
               description: >-
                 Run "pbft retention shop 1h" with the client's or its administrator's key, or raise idempotency_memory.
-                See docs/retries.md.
+                See docs/api.md#retries.
           - exp_labels: {job: pbft2, severity: warning}
             exp_annotations:
               summary: New idempotency keys are being refused.
-              description: Do what "pbft status" advises, or raise idempotency_memory. See docs/retries.md.
+              description: Do what "pbft status" advises, or raise idempotency_memory. See docs/api.md#retries.
 
   - name: A cluster with one replica down is still available
     interval: 1m

@@ -1,5 +1,5 @@
 # Scrapes a cluster with keys. Put alerts.yml, cluster.crt and monitor.pem beside this file;
-# docs/monitoring.md explains how to create the last two.
+# docs/operations.md explains how to create the last two.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

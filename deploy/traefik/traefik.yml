@@ -1,5 +1,5 @@
-# Traefik 3.7 or newer in front of two proxies of each kind; see docs/balancers.md. This file opens the
-# ports, and pbft.yml has the routes. Delete the part that you do not need from both.
+# Traefik 3.7 or newer in front of two proxies of each kind; see docs/proxy.md#behind-a-load-balancer. This file opens
+# the ports, and pbft.yml has the routes. Delete the part that you do not need from both.
 global:
   checkNewVersion: false
 

@@ -7,9 +7,9 @@
 // whether the call may begin, and only then reads and decompresses the request.
 //
 // No caller can make the server use unbounded memory. Each limit is documented where it is declared, and
-// docs/internals/limits.md explains them. A stranger is a caller of a replica that has no key, or whose key has no
-// rights. Strangers have small limits of their own, so they take nothing from known clients. Each known client has an
-// account, so that it cannot starve the others.
+// docs/internals/flow-control.md#ports-and-queues explains them. A stranger is a caller of a replica that has no key,
+// or whose key has no rights. Strangers have small limits of their own, so they take nothing from known clients. Each
+// known client has an account, so that it cannot starve the others.
 //
 // The name of a file begins with its subject:
 //

@@ -261,7 +261,7 @@ func (e LowDisk) Error() string { return e.Reason }
 // ErrLowDisks is the error of a server that refuses writes because a disk is low, and too few running voters have
 // enough free space to form a quorum.
 var ErrLowDisks error = LowDisk{Reason: `the cluster refuses new writes, because too many replicas are low on disk ` +
-	`space or down; "pbft status" shows which ones (see docs/disks.md#a-full-disk)`}
+	`space or down; "pbft status" shows which ones (see docs/operations.md#a-full-disk)`}
 
 // IsLowDisk reports whether err is a [LowDisk].
 func IsLowDisk(err error) bool {

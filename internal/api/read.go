@@ -21,7 +21,7 @@ func (s *Server) HostsKV() bool { return s.backend.Application() == "kv" }
 // ErrSubmitted is the error of an unnamed write whose outcome is unknown, on which callers do not repeat a call.
 var ErrSubmitted error = retryError{
 	error: status.Error(codes.DeadlineExceeded, "the read had to be submitted as an ordinary operation, and "+
-		"has no result; if the operation can write, it may have done so: see docs/clients.md#reads"),
+		"has no result; if the operation can write, it may have done so: see docs/api.md#reads"),
 	unnamed: true,
 }
 

@@ -11,7 +11,8 @@ import (
 )
 
 // This file turns an object in the field "data" into the text of an operation. An idempotency key belongs to that text,
-// and a repeat may reach a server of another release, so the form that docs/internals/encoding.md defines must never change.
+// and a repeat may reach a server of another release, so the form that docs/internals/encoding.md defines must never
+// change.
 
 // These limits bound the work for one object.
 const (

@@ -71,7 +71,7 @@ func (r *Reader) Warnings(file string) []string {
 	list := append(r.Proof.Warnings(file), r.Header.Warnings()...)
 	for _, key := range r.Proof.Unlisted {
 		list = append(list, fmt.Sprintf("the backup has the administrator %s, and %s does not. If that key was removed "+
-			"after the backup, make sure that the restored cluster does not keep it (see docs/backup.md)",
+			"after the backup, make sure that the restored cluster does not keep it (see docs/recovery.md#take-a-backup)",
 			escape.Printable(key), file))
 	}
 	return list

@@ -134,7 +134,7 @@ func (h *History) Warnings() (list []string) {
 	note := func(what string, gaps archive.Ranges) {
 		if len(gaps) > 0 {
 			list = append(list, fmt.Sprintf("the backup's history lacks %s%s (%s), which too few replicas could supply: "+
-				"see \"Gaps\" in docs/backup.md", what, count(gaps.Count(), "batch", "batches"), gaps))
+				"see \"Gaps\" in docs/recovery.md", what, count(gaps.Count(), "batch", "batches"), gaps))
 		}
 	}
 	missing, partial := h.Gaps()

@@ -122,6 +122,7 @@ func (p *pacer) warnIfCrowded(live int64, now time.Time) {
 		return
 	}
 	p.warned = now
-	p.log.Warn("memory is nearly used up, so the process slows down and may be killed; raise the limit (docs/memory.md)",
+	p.log.Warn("memory is nearly used up, so the process slows down and may be killed; "+
+		"raise the limit (docs/production.md#memory)",
 		"live_mib", live/mib, "limit_mib", p.limit.bytes/mib, "limit_from", p.limit.source)
 }

@@ -85,7 +85,7 @@ func read(tx *bbolt.Tx, st statemachine.State, warn func([]string), done *etcd.I
 	}
 
 	if users := tx.Bucket([]byte("authUsers")); users != nil && users.Stats().KeyN > 0 && !hasAuthentication(tx) {
-		warn([]string{"etcd's users and roles are not imported; see docs/etcd-migration.md#users-and-roles"})
+		warn([]string{"etcd's users and roles are not imported; see docs/etcd.md#users-and-roles"})
 	}
 	if isCorrupt(tx) {
 		warn([]string{"etcd had raised the alarm CORRUPT, so its members' data differed; the new cluster will serve " +

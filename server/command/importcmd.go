@@ -26,7 +26,7 @@ func (p *program) importCommand(app apps.App) *cobra.Command {
 		Long: `import is like init, but the cluster begins with the keys, revisions and leases in FILE,
 from "etcdctl snapshot save". With --hosts, also copy DIR/data/INDEX to each host. If no
 key may leave its host, found the cluster first, and omit DIR: import then prepares this
-host's replica, and prints a vote for "recover finish" (docs/etcd-migration.md).
+host's replica, and prints a vote for "recover finish" (docs/etcd.md).
 
 If etcd had authentication enabled, the proxies must check passwords too. The users with
 the role root keep theirs in DIR/users.htpasswd, which "etcd DIR" reads. Other users and

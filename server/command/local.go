@@ -80,7 +80,7 @@ func (l *Local) checkKeys(o *options, cfg *config.Config) error {
 		key := o.of(cfg, i).KeyFile
 		if key != "" && !node.Removed && !exists(key) && !exists(key+replica.NextKey) {
 			return fmt.Errorf("this command runs all replicas of %s, but %s is missing; put it back or, if replica %d has "+
-				"another host now, see \"From one machine to several\" in docs/network.md", l.Dir, key, i)
+				"another host now, see \"From one machine to several\" in docs/members.md", l.Dir, key, i)
 		}
 	}
 	return nil

@@ -71,16 +71,16 @@ func (l memoryLimit) fit(cfg *config.Config, replicas int, log *slog.Logger) {
 	needed := int64(replicas) * (base + state) / mib
 	switch {
 	case each < base:
-		log.Warn("the memory limit is too low for a replica under load, even without a state; raise it (docs/memory.md)",
+		log.Warn("the memory limit is too low for a replica under load, even without a state; raise it (docs/production.md)",
 			"needed_without_state_mib", int64(replicas)*base/mib, "needed_mib", needed)
 	case each < base+state:
 		log.Warn("a state of max_state_bytes does not fit into the memory limit; "+
-			"raise the limit, or lower max_state_bytes (docs/memory.md)",
+			"raise the limit, or lower max_state_bytes (docs/production.md#memory)",
 			"max_state_mib", cfg.MaxStateBytes/mib, "state_that_fits_mib", (each-base)*mib/stateMemory(mib)/mib,
 			"needed_mib", needed)
 	case each < base+timerMemory(cfg):
 		log.Warn("a state that is full of timers does not fit into the memory limit; if the program sets many, "+
-			"move it to version 1 of the language, raise the limit, or lower max_state_bytes (docs/memory.md)",
+			"move it to version 1 of the language, raise the limit, or lower max_state_bytes (docs/production.md#memory)",
 			"max_state_mib", cfg.MaxStateBytes/mib, "state_that_fits_mib", (each-base)/timerFactor/mib,
 			"needed_mib", int64(replicas)*(base+timerMemory(cfg))/mib)
 	}

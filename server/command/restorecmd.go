@@ -200,7 +200,7 @@ func (p *program) warnOfOneParty(dir string, next *config.Config) {
 			"which is enough to control it alone, and the key of an additional administrator",
 			next.AdminQuorum, len(next.Nodes)),
 		fmt.Sprintf("unless the other organisations trust you with that, delete %s and have each of them restore its own "+
-			"replica with \"recover restore\" (\"If no key may leave its host\" in docs/backup.md)",
+			"replica with \"recover restore\" (\"Restore a backup\" in docs/recovery.md)",
 			escape.ShellWord(dir)),
 		fmt.Sprintf("you cannot administer this cluster with %s alone; for a drill, delete %s, and repeat the command "+
 			"with --set admin_quorum=1", adminKey, escape.ShellWord(dir)),

@@ -1,7 +1,7 @@
 // Package pbftd builds a complete server program around your application:
 //
 //	func main() {
-//		command.Main(command.Application{
+//		pbftd.Main(pbftd.Application{
 //			Name: "ledger",
 //			New:  func() statemachine.StateMachine { return ledger.New() },
 //		})

@@ -217,7 +217,7 @@ func (d *disk) checkPresence() {
 	if err := d.present(); err != nil {
 		d.r.halt(fmt.Sprintf("the data directory %s, or a part of it, was deleted, moved, replaced or unmounted while in "+
 			"use: %v. Put the original back and start the replica. If it is gone, start the replica with an empty "+
-			"directory, and it will rejoin (docs/disks.md)", d.dir, err))
+			"directory, and it will rejoin (docs/operations.md)", d.dir, err))
 	}
 }
 

@@ -90,7 +90,7 @@ func (l *saveLag) yield(took, limit time.Duration, log *slog.Logger) {
 	if _, lasting := l.grace.Note(now); lasting && now.Sub(l.warned) >= lagWarningPause {
 		l.warned = now
 		log.Warn("the disk cannot save the state as fast as clients change it, so this replica is slowing down writes; "+
-			"use a faster disk, or write less (docs/disks.md)",
+			"use a faster disk, or write less (docs/operations.md#disks)",
 			"unsaved_bytes", usualUnsaved+excess, "limit_bytes", usualUnsaved)
 	}
 

@@ -18,7 +18,7 @@ import (
 // A disk that is not mounted yet looks like one that was lost. A replica that rejoined on the bare mount point would
 // halt when the disk arrived, so it leaves a note outside its data directory that says which disk holds the data.
 
-const noteText = "This note lets a replica wait for its disk to be mounted; see docs/disks.md.\n"
+const noteText = "This note lets a replica wait for its disk to be mounted; see docs/operations.md.\n"
 
 // notePaths returns the places for the note, best first. There are none for a replica that an embedding program runs
 // without a configuration file or a key file.

@@ -23,7 +23,7 @@ import (
 	"github.com/pbft-go/pbft/server/internal/storage/file"
 )
 
-// dissenters is what a replica holds against its peers (docs/dissent.md).
+// dissenters is what a replica holds against its peers (docs/troubleshooting.md#a-replica-lies).
 type dissenters struct {
 	book     evidence.Book
 	detector atomic.Pointer[monitor.DissentDetector]
@@ -71,7 +71,8 @@ func (r *Replica) stepped(in *consensus.Input, out *consensus.Effects) {
 
 func (r *Replica) noteDissent(m evidence.Member, kind string) {
 	if n, log := r.dissent.book.Note(m, kind); log {
-		r.log.Warn("a peer has contradicted what was agreed (see docs/dissent.md)", "peer", m.Index, "kind", kind, "times", n)
+		r.log.Warn("a peer has contradicted what was agreed (see docs/troubleshooting.md#a-replica-lies)",
+			"peer", m.Index, "kind", kind, "times", n)
 	}
 }
 
@@ -92,7 +93,7 @@ func (b served) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Ex
 func (b served) KeepExhibit(exhibit *pbftv1.Exhibit) error {
 	if !evidence.Conclusive(exhibit, b.disk != nil) {
 		return status.Error(codes.InvalidArgument, "clients cannot submit exhibits about checkpoints, "+
-			"or to a cluster without disks (see docs/dissent.md)")
+			"or to a cluster without disks (see docs/troubleshooting.md#a-replica-lies)")
 	}
 
 	known := b.known.Cluster()

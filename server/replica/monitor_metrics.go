@@ -22,7 +22,8 @@ import (
 // either does not answer in time, its metrics are omitted.
 const askTimeout = time.Second
 
-// metrics collects the replica's metrics. docs/reference/metrics.md describes them, and a test checks that it is complete.
+// metrics collects the replica's metrics. docs/reference/metrics.md describes them, and a test checks that it is
+// complete.
 type metrics struct {
 	r       *Replica
 	timeout time.Duration // timeout is askTimeout, except in tests.

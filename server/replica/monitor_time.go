@@ -32,7 +32,7 @@ func (x *executor) watchTime() {
 	case ahead > 0 && !x.timeIsAhead:
 		x.timeIsAhead = true
 		version, _ := x.Engine.Versions()
-		x.r.log.Warn("the agreed time is ahead of this replica's clock: check the clock, and see docs/time.md",
+		x.r.log.Warn("the agreed time is ahead of this replica's clock: check the clock, and see docs/production.md#clocks",
 			"ahead", ahead.Round(time.Second), "timers_keep_running", version >= rules.CorrectionsSince)
 	case x.timeIsAhead && time.Now().UnixMicro() >= x.Engine.TimeUS():
 		x.timeIsAhead = false

@@ -114,14 +114,14 @@ func (x *executor) watchTimers() {
 	suspended := s.GetSuspended()
 
 	if failing && !w.failing {
-		log.Warn("the program's timers are failing; the events with the topic program/fault say why (docs/time.md)")
+		log.Warn("the program's timers are failing; the events with the topic program/fault say why (docs/production.md)")
 	}
 	if due && !w.due {
-		log.Warn("timers are always due; check that the application sets them to times in the future (docs/time.md)",
+		log.Warn("timers are always due; check that the application sets them to times in the future (docs/production.md)",
 			"last_key", escape.Printable(string(w.lastKey)))
 	}
 	if suspended && !w.suspended {
-		log.Warn("timers and leases are suspended until a quorum of replicas has enough disk space (docs/disks.md)")
+		log.Warn("timers and leases are suspended until a quorum of replicas has enough disk space (docs/operations.md)")
 	}
 
 	wasTroubled := w.failing || w.due || w.suspended

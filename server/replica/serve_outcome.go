@@ -79,7 +79,7 @@ func (b served) searchOutcome(asker int, d *gateway.Draft, q *message.FetchSigna
 			return err
 		}
 		return status.Errorf(codes.OutOfRange, "this replica cannot tell whether request %d of client %q was executed, "+
-			"because batch %d is not in its history (see docs/disks.md)",
+			"because batch %d is not in its history (see docs/operations.md#disks)",
 			query.Number, query.Client, found.Missing[0].First)
 	default:
 		b.setAnswer(d, q, "", signedanswer.ClosedUnused())

@@ -54,7 +54,7 @@ func (x *executor) findReceipt(ctx context.Context, caller, client string, numbe
 			return found, err
 		}
 		return found, status.Errorf(codes.OutOfRange, "request %d of client %q is not in this replica's history: "+
-			"either it was never executed, or the replica lacks its batch (see docs/disks.md)", number, client)
+			"either it was never executed, or the replica lacks its batch (see docs/operations.md#disks)", number, client)
 	}
 
 	return askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {

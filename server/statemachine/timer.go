@@ -7,8 +7,8 @@ import "errors"
 // Timers are part of the replicated state. A timer fires exactly once: the replica removes it, and passes it to Apply
 // in Batch.Timers. It fires in the first batch whose time is at least AtUS, but never in the batch that set it. It
 // may be delayed if more than [MaxTimersPerBatch] timers are due, if the timers have used up their budget, or while
-// disks are low (docs/time.md). In an idle cluster, the primary proposes a batch just to fire it. A timer is never
-// early in agreed time, but it is late if the cluster is unable to order batches.
+// disks are low (docs/production.md#clocks). In an idle cluster, the primary proposes a batch just to fire it. A timer
+// is never early in agreed time, but it is late if the cluster is unable to order batches.
 type Timer struct {
 	// Key identifies the timer. The keys of timers are separate from the keys of entries.
 	Key []byte

@@ -173,7 +173,8 @@ func (m *member) putWithJSON(replica *jsonClient) caller {
 	}
 }
 
-// nextPut returns a request with the next number. If the member has a key, it signs as docs/reference/signing.md describes.
+// nextPut returns a request with the next number. If the member has a key, it signs as docs/reference/signing.md
+// describes.
 func (m *member) nextPut(key, value string) *pbftv1.SubmitRequest {
 	m.number++
 	put := &pbftv1.SubmitRequest{Client: m.name, Number: m.number, Op: putOperation(key, value)}

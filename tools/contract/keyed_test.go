@@ -12,7 +12,7 @@ import (
 )
 
 // A keyed caller names each write with an idempotency key, and repeats the same call until it gets an answer, as
-// docs/retries.md says. It stores a request as nothing but that key. The function makes one call.
+// docs/api.md#retries says. It stores a request as nothing but that key. The function makes one call.
 type keyed func(ctx context.Context, j *job, key string) answer
 
 func (keyed) prepare(_ context.Context, j *job) answer {
@@ -81,7 +81,7 @@ func signWithKey(ctx context.Context, j *job, key string) answer {
 	}
 
 	a := j.replica().submit(ctx, []byte(signed.Request))
-	if strings.HasPrefix(a.Message, fmt.Sprint(http.StatusConflict, " ")) { // docs/reference/signing.md says to sign another.
+	if strings.HasPrefix(a.Message, fmt.Sprint(http.StatusConflict, " ")) { // signing.md says to sign another.
 		a.Verdict = unknown
 	}
 	return a.confirming(key)

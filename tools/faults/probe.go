@@ -91,7 +91,8 @@ func (c *trial) newProbe(first int) (*probe, error) {
 	return p, err
 }
 
-// sign returns the signature of a request without a session, as docs/reference/signing.md defines it for other languages.
+// sign returns the signature of a request without a session, as docs/reference/signing.md defines it for other
+// languages.
 func (p *probe) sign(op operation, since uint64) []byte {
 	if p.key == nil {
 		return nil

@@ -11,7 +11,7 @@ client.submit("open shop/till")
 
 
 def submit(op: bytes) -> Receipt:
-    """Execute an operation exactly once without an idempotency key, as docs/numbers.md describes."""
+    """Execute an operation exactly once without an idempotency key, as docs/reference/requests.md describes."""
     request: SignedRequest | None = None
     while True:
         try:

@@ -58,7 +58,7 @@ func (c curl) post(op cluster.Operation) (cluster.Operation, error) {
 	return withResponse(op, p.Stdout.String()), nil
 }
 
-// withResponse returns an operation with the outcome that docs/retries.md gives to a body, followed by its status.
+// withResponse returns an operation with the outcome that docs/api.md#retries gives to a body, followed by its status.
 func withResponse(op cluster.Operation, response string) cluster.Operation {
 	cut := strings.LastIndexByte(response, ' ')
 	status := response[cut+1:]

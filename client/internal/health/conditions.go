@@ -99,7 +99,7 @@ func lowDisks(c *Cluster) Problem {
 		return c.Voters.Vouch(c.saying(func(x *Claim) bool { return slices.Contains(x.GetLowDisks(), uint32(i)) }))
 	})
 	return problem("low_disks", "new writes are refused until a quorum of replicas is running and has disk space; it is "+
-		"reported to be low at %s (see docs/disks.md#a-full-disk)", quorum.Names(low))
+		"reported to be low at %s (see docs/operations.md#a-full-disk)", quorum.Names(low))
 }
 
 // lowIn returns the voters whose disks are low according to a claim.

@@ -28,7 +28,7 @@ func (c *Cluster) gapsAround(r *Replica) (all []Problem) {
 	g := c.gapsAmong(others, c.Claim(r.Index))
 	tolerable := g.closedWithout(others, spare)
 	consequence := "so the others may be unable to carry on without " + c.view.Found.Owners().Replica(r.Index) +
-		"; see \"A link between two others\" in docs/operations.md"
+		"; see \"Rolling restart\" in docs/operations.md"
 	if tolerable {
 		consequence = "but enough of the others are linked to each other"
 	}

@@ -104,7 +104,7 @@ func scarceHistory(c *Cluster) Problem {
 	case len(scarce) == 0 || !c.historyIsKnown():
 		return none
 	default:
-		return warning("scarce_history", text+"the others cannot verify it (docs/disks.md)", scarce, need,
+		return warning("scarce_history", text+"the others cannot verify it (docs/operations.md#disks)", scarce, need,
 			quorum.Names(holders))
 	}
 }
@@ -155,7 +155,7 @@ func mixedHistoryKeep(c *Cluster) Problem {
 		list = append(list, size+" on "+quorum.Names(groups[keep]))
 	}
 	return warning("mixed_history_keep", "the replicas keep different amounts of history (%s), and clients can "+
-		"read only what %d of them keep; agree on one value of %s (docs/disks.md)", strings.Join(list, "; "),
+		"read only what %d of them keep; agree on one value of %s (docs/operations.md#disks)", strings.Join(list, "; "),
 		c.Voters.WeakQuorum(), c.historySettings())
 }
 
@@ -177,5 +177,5 @@ func unsharedHistory(c *Cluster) Problem {
 	}
 	holders := c.saying(func(x *Claim) bool { return len(batches.of(x).Intersect(few)) > 0 })
 	return warning("scarce_history", "batches %s are kept only by %s, so replacing a disk there can lose the only copy; "+
-		"first make the others keep as much, with %s (docs/disks.md)", few, quorum.Names(holders), c.historySettings())
+		"first make the others keep as much, with %s (docs/operations.md)", few, quorum.Names(holders), c.historySettings())
 }

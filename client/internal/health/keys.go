@@ -47,7 +47,7 @@ func idempotencyLimit(c *Cluster) Problem {
 	if list == nil {
 		return none
 	}
-	return warning("idempotency_limit", "%s (see docs/retries.md)", strings.Join(list, "; "))
+	return warning("idempotency_limit", "%s (see docs/api.md#retries)", strings.Join(list, "; "))
 }
 
 // compareAdvice orders by name, and then puts the longer retention first.

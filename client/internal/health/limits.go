@@ -22,7 +22,7 @@ func (c *Cluster) nearlyFull(of func(*Claim) *pbftv1.Usage) (used, limit uint64,
 func stateLimit(c *Cluster) Problem {
 	if used, limit, yes := c.nearlyFull((*Claim).GetStateUsage); yes {
 		return warning("state_limit", "the state takes up %.0f%% of its %.1f MiB, and writes that do not fit are refused; "+
-			"delete data, or raise max_state_bytes (see docs/memory.md)",
+			"delete data, or raise max_state_bytes (see docs/production.md#memory)",
 			math.Floor(100*float64(used)/float64(limit)), float64(limit)/(1<<20))
 	}
 	return none
@@ -62,7 +62,7 @@ func idLimit(c *Cluster) Problem {
 	}
 	slices.Sort(list)
 	return warning("id_limit", "client ids are running out (%s), and further ones are refused; "+
-		`retire unused ids, or grant more with "pbft grant NAME --update --ids N" (see docs/clients.md)`,
+		`retire unused ids, or grant more with "pbft grant NAME --update --ids N" (see docs/reference/requests.md)`,
 		strings.Join(list, ", "))
 }
 

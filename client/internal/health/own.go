@@ -102,7 +102,7 @@ func missingVoter(c *Cluster, r *Replica, peer int, goal uint64) Problem {
 // rule does not count on it anyway.
 func lowVoters(c *Cluster, r *Replica) Problem {
 	low := lowIn(c, r.Claim)
-	const page = " (see docs/disks.md#a-full-disk)"
+	const page = " (see docs/operations.md#a-full-disk)"
 
 	switch {
 	case low == 0:

@@ -17,10 +17,10 @@ func timeAhead(c *Cluster) Problem {
 	}
 	if version, _ := c.Reached((*Claim).GetRulesVersion); version < rules.CorrectionsSince {
 		return warning("time_frozen", text+"leases and timers stand still until the clocks catch up, "+
-			"or until rules_version is raised to %d (see docs/time.md)", seconds(ahead), rules.CorrectionsSince)
+			"or until rules_version is raised to %d (see docs/production.md#clocks)", seconds(ahead), rules.CorrectionsSince)
 	}
 	return warning("time_ahead", text+"leases and timers run at %d%% of their speed until the clocks catch up "+
-		"(see docs/time.md)", seconds(ahead), rules.SlewPercent)
+		"(see docs/production.md#clocks)", seconds(ahead), rules.SlewPercent)
 }
 
 func clockBehind(c *Cluster, r *Replica) Problem {

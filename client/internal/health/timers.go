@@ -9,7 +9,7 @@ func timersFailing(c *Cluster) Problem {
 		return none
 	}
 	return warning("timers_failing", "the program's timers are failing (failed calls in the last two minutes: %d); "+
-		`"pbft dump --events" shows the reasons under the topic program/fault (see docs/time.md)`, faults)
+		`"pbft dump --events" shows the reasons under the topic program/fault (see docs/production.md#clocks)`, faults)
 }
 
 func timersDue(c *Cluster) Problem {
@@ -18,7 +18,7 @@ func timersDue(c *Cluster) Problem {
 		return none
 	}
 	return warning("timers_always_due", "timers have been due without a break for %v; unless a backlog is expected, "+
-		"check that they are set to times in the future, and not to durations (see docs/time.md)", seconds(dueFor))
+		"check that they are set to times in the future, and not to durations (see docs/production.md)", seconds(dueFor))
 }
 
 func timersSuspended(c *Cluster) Problem {
@@ -32,5 +32,5 @@ func timersSuspended(c *Cluster) Problem {
 		return none
 	}
 	return warning("timers_suspended", "timers and leases are suspended until a quorum of replicas has enough disk "+
-		"space; administrators can still vote (see docs/disks.md)")
+		"space; administrators can still vote (see docs/operations.md#disks)")
 }

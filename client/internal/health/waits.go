@@ -97,7 +97,7 @@ func clientsSign(x *Claim) bool { return x.GetClientAuth() == config.Signature }
 
 // describeWaits says what is known about long waits, what is not, and what the operators can do.
 func (c *Cluster) describeWaits(w *pbftv1.LongWaits, primary int, signed bool) Problem {
-	const page = " (see docs/monitoring.md#long-waits)"
+	const page = " (see docs/operations.md#long-waits)"
 	longest := (time.Duration(w.GetLongestMs()) * time.Millisecond).Round(100 * time.Millisecond)
 	if w.GetOnlyClient() != "" {
 		return warning("client_waits", "client %.64q says that its requests keep waiting for up to %v. Nobody else "+

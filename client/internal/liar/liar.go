@@ -10,6 +10,18 @@
 // liar.go chooses the tactics, front.go serves the ports, and relay.go applies the tactics to calls. The lies
 // themselves are in alter.go, sign.go, pages.go, useless.go and burden.go, and draw on what memory.go has overheard.
 // rival.go adds the requests of other callers, and saved.go edits saved proofs.
+//
+// # The trials
+//
+// "make liar CLIENT=Python RANGE=17" runs one seed against one client, and "-run GoClient -seeds 100-199" does the like
+// under go test. The seed does not determine the timing, so a failure may take several attempts to repeat.
+//
+// In each trial, one program runs throughout, while another is restarted again and again. Meanwhile, a replica is
+// added, another is removed, and the cluster is sealed. Every call must succeed, and return the truth. The first three
+// seeds are repeated with distant replicas, which ask early questions, and with one replica of the latest release.
+//
+// The liar lies only to clients, and votes correctly. It never makes up an address, since a client might dial it. The
+// trials' locks last too long to need renewing, which is left to tools/faults.
 package liar
 
 import (

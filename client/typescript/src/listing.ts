@@ -1,4 +1,4 @@
-// Lists the keys of one moment, however many pages they need (docs/internals/libraries.md).
+// Lists the keys of one moment, however many pages they need (docs/internals/client.md#the-libraries).
 
 import { RefusedError, UnavailableError } from "./errors.js";
 import { PageState, type Position, resume } from "./feed.js";

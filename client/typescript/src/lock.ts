@@ -1,4 +1,4 @@
-// Takes, renews and releases a lock by the recipe in docs/locks.md.
+// Takes, renews and releases a lock by the recipe in docs/kv.md#locks.
 
 import { type AtomicResult, type Condition, encodeSeconds, type Step } from "./atomic.js";
 import { type Config, DEFAULT_MAX_DRIFT, DEFAULT_VIEW_CHANGE_TIMEOUT } from "./config.js";

@@ -95,7 +95,7 @@ func chooseDir(cmd *cobra.Command, args []string, dir *string) error {
 	// An empty store in the place of etcd's would look to its programs as if all their data had been deleted.
 	if _, err := os.Stat(filepath.Join(*dir, "member", "snap")); err == nil {
 		return cli.BadConfig(fmt.Errorf("%s holds the data of etcd itself; import a snapshot of it into another "+
-			"directory, as docs/etcd-migration.md describes", *dir))
+			"directory, as docs/etcd.md#move-from-etcd describes", *dir))
 	}
 	return nil
 }

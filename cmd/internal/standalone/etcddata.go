@@ -27,11 +27,11 @@ func checkEtcdData(cmd *cobra.Command, names cli.Names, local *command.Local) er
 	switch {
 	case !chosen && !exists:
 		return cli.BadConfig(fmt.Errorf("%s holds the data of etcd itself, which a new store would lack; import a "+
-			"snapshot of it, as docs/etcd-migration.md describes, or start an empty store with \"%s etcd %s\"",
+			"snapshot of it, as docs/etcd.md#move-from-etcd describes, or start an empty store with \"%s etcd %s\"",
 			theirs, names.Self, local.Dir))
 	case !chosen || !exists:
 		names.Notef(cmd.ErrOrStderr(), "warning: serving the store in %s, and not etcd's own data in %s; "+
-			"docs/etcd-migration.md describes how to import that", local.Dir, theirs)
+			"docs/etcd.md#move-from-etcd describes how to import that", local.Dir, theirs)
 	}
 	return nil
 }

@@ -3,7 +3,7 @@
 //	go run ./examples/stubs/go localhost:30000 'put colour green'
 //
 // The address is that of a replica without keys, or of the proxy "pbft serve". A third argument gives the write's
-// idempotency key, which is otherwise random. See docs/retries.md.
+// idempotency key, which is otherwise random. See docs/api.md#retries.
 package main
 
 import (

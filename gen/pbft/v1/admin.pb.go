@@ -1492,7 +1492,8 @@ type PeerInfo struct {
 	LastError string `protobuf:"bytes,12,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
 	// The peer's public key, or empty if the replicas have no keys.
 	Key string `protobuf:"bytes,20,opt,name=key,proto3" json:"key,omitempty"`
-	// How often the holder of that key has contradicted what was agreed, by kind (docs/dissent.md).
+	// How often the holder of that key has contradicted what was agreed, by kind
+	// (docs/troubleshooting.md#a-replica-lies).
 	Dissent []*Counter `protobuf:"bytes,21,rep,name=dissent,proto3" json:"dissent,omitempty"`
 	// Set if this replica has evidence against the peer. Only a small exhibit about views is shown in
 	// full; any other has just its subject.

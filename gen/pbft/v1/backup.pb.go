@@ -405,7 +405,7 @@ func (x *AttestHistoryRequest) GetState() []byte {
 // AttestHistoryResponse holds a replica's signature for the range.
 type AttestHistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The attestation (docs/backup.md). It may end before the last batch that was asked for.
+	// The attestation (docs/recovery.md#take-a-backup). It may end before the last batch that was asked for.
 	Attestation   []byte `protobuf:"bytes,1,opt,name=attestation,proto3" json:"attestation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

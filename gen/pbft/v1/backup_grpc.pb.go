@@ -36,7 +36,7 @@ type BackupServiceClient interface {
 	// replicas: the checkpoint to wait for is the (f+1)-th highest n in their responses.
 	PrepareBackup(ctx context.Context, in *PrepareBackupRequest, opts ...grpc.CallOption) (*PrepareBackupResponse, error)
 	// ReadBackup sends the state at a stable checkpoint together with its proof, in the format of the
-	// file that "pbft backup" writes (docs/backup.md). The caller must verify it.
+	// file that "pbft backup" writes (docs/recovery.md#take-a-backup). The caller must verify it.
 	ReadBackup(ctx context.Context, in *ReadBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadBackupResponse], error)
 }
 
@@ -88,7 +88,7 @@ type BackupServiceServer interface {
 	// replicas: the checkpoint to wait for is the (f+1)-th highest n in their responses.
 	PrepareBackup(context.Context, *PrepareBackupRequest) (*PrepareBackupResponse, error)
 	// ReadBackup sends the state at a stable checkpoint together with its proof, in the format of the
-	// file that "pbft backup" writes (docs/backup.md). The caller must verify it.
+	// file that "pbft backup" writes (docs/recovery.md#take-a-backup). The caller must verify it.
 	ReadBackup(*ReadBackupRequest, grpc.ServerStreamingServer[ReadBackupResponse]) error
 	mustEmbedUnimplementedBackupServiceServer()
 }

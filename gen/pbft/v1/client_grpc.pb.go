@@ -38,7 +38,7 @@ type ClientServiceClient interface {
 	// replica, set prove, or use Session on all of them.
 	//
 	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
-	// same call can be repeated until it is answered (docs/retries.md).
+	// same call can be repeated until it is answered (docs/api.md#retries).
 	//
 	// If the application refuses the operation, a call without prove fails with FAILED_PRECONDITION
 	// and the reason REFUSED. The metadata of that ErrorInfo holds client, number and n, any
@@ -128,7 +128,7 @@ type ClientServiceServer interface {
 	// replica, set prove, or use Session on all of them.
 	//
 	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
-	// same call can be repeated until it is answered (docs/retries.md).
+	// same call can be repeated until it is answered (docs/api.md#retries).
 	//
 	// If the application refuses the operation, a call without prove fails with FAILED_PRECONDITION
 	// and the reason REFUSED. The metadata of that ErrorInfo holds client, number and n, any

@@ -23,7 +23,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Evidence is the document that "pbft evidence" prints and "pbft verify" checks (docs/dissent.md).
+// Evidence is the document that "pbft evidence" prints and "pbft verify" checks
+// (docs/troubleshooting.md#a-replica-lies).
 type Evidence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The exhibits, each of which stands on its own.

@@ -40,8 +40,8 @@ type ReadServiceClient interface {
 	// If the application refuses the read, a call without prove fails as in ClientService.Submit, with
 	// the reason REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR.
 	//
-	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/clients.md
-	// describes the reads of clusters under earlier rules, and of applications that have not opted in.
+	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/api.md
+	// describes the reads of applications that have not opted in.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 }
 
@@ -79,8 +79,8 @@ type ReadServiceServer interface {
 	// If the application refuses the read, a call without prove fails as in ClientService.Submit, with
 	// the reason REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR.
 	//
-	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/clients.md
-	// describes the reads of clusters under earlier rules, and of applications that have not opted in.
+	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/api.md
+	// describes the reads of applications that have not opted in.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	mustEmbedUnimplementedReadServiceServer()
 }

@@ -149,7 +149,7 @@ type Receipt struct {
 	// Signatures from distinct replicas.
 	Signatures []*ReceiptSignature `protobuf:"bytes,10,rep,name=signatures,proto3" json:"signatures,omitempty"`
 	// The proofs of the epochs that changed the keys or the voters, which lead from the founding
-	// configuration to the signers. Whoever collects the signatures adds them (docs/receipts.md).
+	// configuration to the signers. Whoever collects the signatures adds them (docs/audit.md#receipts).
 	Chain         []byte `protobuf:"bytes,11,opt,name=chain,proto3,oneof" json:"chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

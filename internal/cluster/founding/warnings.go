@@ -29,7 +29,7 @@ func (w *warnings) add(applies bool, format string, args ...any) {
 
 // MixedAddresses is the warning for a configuration of which MixesAddresses holds.
 const MixedAddresses = "some replicas have a loopback address, at which the others cannot reach them; " +
-	"give them all addresses that work between hosts (see \"From one machine to several\" in docs/network.md)"
+	"give them all addresses that work between hosts (see \"From one machine to several\" in docs/members.md)"
 
 // MixesAddresses reports whether some replicas have a loopback address, while others do not.
 func MixesAddresses(c *config.Config) bool {

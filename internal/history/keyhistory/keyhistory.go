@@ -1,4 +1,5 @@
-// Package keyhistory lists the changes of one key, from pages that the replicas have signed (docs/history.md).
+// Package keyhistory lists the changes of one key, from pages that the replicas have signed
+// (docs/feeds.md#who-changed-an-entry).
 package keyhistory
 
 import (

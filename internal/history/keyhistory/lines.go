@@ -6,7 +6,8 @@ import (
 	"github.com/pbft-go/pbft/internal/wire"
 )
 
-// AppendLines appends one line of JSON for each item (docs/history.md). The lines are printable ASCII.
+// AppendLines appends one line of JSON for each item (docs/feeds.md#who-changed-an-entry). The lines are printable
+// ASCII.
 func AppendLines(b, key []byte, items []Item) []byte {
 	for i := range items {
 		switch item := &items[i]; item.Kind {

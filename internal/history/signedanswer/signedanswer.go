@@ -1,4 +1,5 @@
-// Package signedanswer defines the bytes that replicas sign for an answer, and when to believe them (docs/receipts.md).
+// Package signedanswer defines the bytes that replicas sign for an answer, and when to believe them
+// (docs/audit.md#receipts).
 package signedanswer
 
 import (

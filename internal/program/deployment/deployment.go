@@ -1,5 +1,5 @@
 // Package deployment connects the engine, which decides what program the administrators want, with the application
-// that runs it (docs/internals/deployment.md).
+// that runs it (docs/internals/programs.md#from-a-proposal-to-its-activation).
 //
 // An approved program is at first only wanted. The application tries it at the start of the next batch, and reports
 // the outcome with [State.Conclude]. This happens within Apply, because a restart repeats only what was recorded there.

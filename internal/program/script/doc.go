@@ -4,7 +4,7 @@
 // [Code.Load]. It then makes each call inside [Program.Run].
 //
 // The module go.starlark.net only parses the source and resolves its names. Every value, price and error text is
-// defined here. They are replicated behaviour, so read docs/internals/language.md before you change any of them. The
+// defined here. They are replicated behaviour, so read docs/internals/programs.md before you change any of them. The
 // code follows one rule: pay before you loop or allocate.
 //
 // # Why not an existing interpreter

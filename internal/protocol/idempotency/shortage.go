@@ -99,7 +99,7 @@ func (s *Shortage) Explain() string {
 		text += "; no retention fits this rate, because keys can last 20 minutes longer once the cluster has been idle, " +
 			"so write more slowly, or have the administrators raise " + rules.KeyMemoryName + s.stopgap()
 	}
-	return text + " (see docs/retries.md)"
+	return text + " (see docs/api.md#retries)"
 }
 
 // stopgap says what a shorter retention can still do if none fits, or returns "" if it can do nothing.

@@ -249,10 +249,10 @@ func (d *decoder) take(n uint64) []byte {
 func ExplainReused(key string) string {
 	return fmt.Sprintf("the idempotency key %q was already used for another operation, so this one was not executed; "+
 		"an earlier write under this key was executed, so only a different write needs a new key, and a repeat under a "+
-		"new key would be executed twice (see docs/retries.md)", key)
+		"new key would be executed twice (see docs/api.md#retries)", key)
 }
 
 // ExplainFull is what every entrance says about the verdict Full if it has no Shortage.
 const ExplainFull = "the write was not executed, because the cluster has no room for another of this caller's " +
 	"idempotency keys; try again when older keys have expired, or have the administrators shorten " +
-	"idempotency_retention or raise idempotency_memory (see docs/retries.md)"
+	"idempotency_retention or raise idempotency_memory (see docs/api.md#retries)"

@@ -2,8 +2,8 @@ package message
 
 import "github.com/pbft-go/pbft/crypto"
 
-// FetchSignature asks a replica to work out the answer to a client's question, and to sign it (docs/receipts.md). Like
-// its reply, it travels from gateway to gateway.
+// FetchSignature asks a replica to work out the answer to a client's question, and to sign it (docs/audit.md#receipts).
+// Like its reply, it travels from gateway to gateway.
 type FetchSignature struct {
 	ID      uint64 // ID is chosen by the sender. A question that follows up another has the next ID.
 	Subject int32  // Subject is a pbft.v1.Subject.

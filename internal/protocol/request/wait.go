@@ -6,8 +6,9 @@ import (
 )
 
 // A client reports that an earlier request has waited for a long time in the ClientTime of its next one, where its
-// signature keeps the primary from removing the report (docs/internals/waits.md). The value is a NaN with the
-// milliseconds in its low 32 bits, so whoever does not know about reports takes it for a request without a time.
+// signature keeps the primary from removing the report (docs/internals/flow-control.md#long-waits). The value is a NaN
+// with the milliseconds in its low 32 bits, so whoever does not know about reports takes it for a request without a
+// time.
 const waitTag = 0x7ff9 << 48
 
 // A Wait is a client's claim that one of its requests took so long. It has no effect on the replicated state.

@@ -14,8 +14,8 @@ import (
 )
 
 // RequireFlag fails the test for each command below root that lacks the flag and is not among the exceptions. An
-// exception is a command's path without the program's name. The test also fails for a command that docs/reference/scripting.md
-// omits.
+// exception is a command's path without the program's name. The test also fails for a command that
+// docs/reference/scripting.md omits.
 func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...string) {
 	t.Helper()
 	page := readPage(t)
@@ -91,8 +91,8 @@ func requireDocumented(t *testing.T, page string, v any) {
 	}
 }
 
-// pagePath is the absolute path of docs/reference/scripting.md, as seen from client/command and server/command. It is determined
-// before any test changes the directory.
+// pagePath is the absolute path of docs/reference/scripting.md, as seen from client/command and server/command. It is
+// determined before any test changes the directory.
 var pagePath, _ = filepath.Abs("../../docs/reference/scripting.md")
 
 func readPage(t *testing.T) string {

@@ -1,6 +1,6 @@
 package consensus
 
-// This file notices that a replica votes but executes nothing, whatever the cause (docs/monitoring.md). The host
+// This file notices that a replica votes but executes nothing, whatever the cause (docs/operations.md#status). The host
 // bases its readiness on that. The protocol itself never acts on it.
 
 // stallTimeouts is the number of configured timeouts for which work may wait while nothing is executed. It leaves time

@@ -7,14 +7,14 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// This file gives the application's timers a budget, as if they were one more client (docs/internals/timers.md).
-// Nothing here is replicated: each replica measures for itself, and the primary acts on its own measurements. All times
-// are in microseconds.
+// This file gives the application's timers a budget, as if they were one more client
+// (docs/internals/flow-control.md#limits-on-timers). Nothing here is replicated: each replica measures for itself, and
+// the primary acts on its own measurements. All times are in microseconds.
 
 const second = 1_000_000
 
-// These are the budgets for execution time and for the history, which docs/time.md promises. The history is charged
-// with the events and stored changes of those timers that set further timers.
+// These are the budgets for execution time and for the history, which docs/production.md#clocks promises. The history
+// is charged with the events and stored changes of those timers that set further timers.
 const (
 	timeShare = 2
 	timeBurst = 200_000

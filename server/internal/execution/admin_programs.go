@@ -10,8 +10,9 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// This file deploys programs (docs/internals/deployment.md). The last approval makes a program wanted, and the
-// application tries it at the start of the next batch. A batch is thus executed by exactly one program.
+// This file deploys programs (docs/internals/programs.md#from-a-proposal-to-its-activation). The last approval makes a
+// program wanted, and the application tries it at the start of the next batch. A batch is thus executed by exactly one
+// program.
 
 func (e *Engine) slots() deployment.Slots { return deployment.Slots{Store: e.store} }
 

@@ -13,7 +13,7 @@ import (
 
 // Under version 1 of the rules, every grant or change that an administrator asks for is a proposal. It takes effect
 // as soon as admin_quorum administrators have approved it, with its author counting as the first
-// (docs/administrators.md). All results are replicated state; see package rules.
+// (docs/members.md#propose-approve-and-reject). All results are replicated state; see package rules.
 //
 // The administrators and the quorum are those of the most recently ordered epoch, even if it has not begun yet.
 // Otherwise an administrator whom a change removes, or deprives of the power to act alone, could undo that change

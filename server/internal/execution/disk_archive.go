@@ -87,7 +87,7 @@ func damagedHistory(format string, args ...any) error {
 // alteredHistory returns the error for batches that an audit has found fault with.
 func alteredHistory(batches archive.Ranges) error {
 	return damagedHistory("it contradicts the certified history tree at batch %v, although its checksums are valid, "+
-		"so it has been altered or was executed wrongly (see docs/disks.md)", batches)
+		"so it has been altered or was executed wrongly (see docs/troubleshooting.md)", batches)
 }
 
 var (

@@ -42,5 +42,5 @@ func (e *Engine) ReceiptIn(n uint64, client string, number uint64) (request.Rece
 	}
 
 	return request.Receipt{}, result, fmt.Errorf("this replica cannot tell which operation had number %d, "+
-		"because batch %d is not in its history (see docs/disks.md)", number, n)
+		"because batch %d is not in its history (see docs/operations.md#disks)", number, n)
 }

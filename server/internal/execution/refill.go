@@ -9,8 +9,9 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/message"
 )
 
-// Refilling is the protocol by which replicas copy missing parts of the history from each other; see docs/disks.md.
-// Like the consensus core, it has no goroutines, clocks or I/O. Time is measured in ticks of 10 ms.
+// Refilling is the protocol by which replicas copy missing parts of the history from each other; see
+// docs/operations.md#disks. Like the consensus core, it has no goroutines, clocks or I/O. Time is measured in ticks of
+// 10 ms.
 //
 // A batch has four parts: its body, its results, its events, and its link in the history tree (archive.Link). A page is
 // a range of batches from one voter, its source. The voters that are asked to confirm it are its confirmers.

@@ -205,7 +205,7 @@ func (a handlers) GetProgram(ctx context.Context, in *pbftv1.GetProgramRequest) 
 
 	if digest != nil && len(out.GetSource()) == 0 {
 		return nil, status.Errorf(codes.NotFound, "this replica has no program with the SHA-256 %s: if it was replaced "+
-			"before this replica's history begins, ask one that keeps more (docs/disks.md)", digest.Hex())
+			"before this replica's history begins, ask one that keeps more (docs/operations.md#disks)", digest.Hex())
 	}
 	return out, nil
 }

@@ -8,7 +8,8 @@
 // wait for f+1 matching outcomes, and through PostReply for reply URLs.
 //
 // No client can block the replica or make it use unbounded memory. Each limit is documented where it is declared, and
-// docs/internals/limits.md explains them. A stranger is a caller that has no key, or whose key has no rights.
+// docs/internals/flow-control.md#ports-and-queues explains them. A stranger is a caller that has no key, or whose key
+// has no rights.
 //
 // The name of a file begins with its subject:
 //

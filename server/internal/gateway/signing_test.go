@@ -71,8 +71,8 @@ func (v vector) message(t *testing.T, name string, m proto.Message) {
 	}
 }
 
-// TestTheVectorsOfTheManualAreWhatAReplicaAccepts passes the messages in docs/reference/signing.md through the code that admits
-// requests. That way it also checks what the page says about defaults and sessions.
+// TestTheVectorsOfTheManualAreWhatAReplicaAccepts passes the messages in docs/reference/signing.md through the code
+// that admits requests. That way it also checks what the page says about defaults and sessions.
 func TestTheVectorsOfTheManualAreWhatAReplicaAccepts(t *testing.T) {
 	vectors := readVectors(t)
 	key := ed25519.NewKeyFromSeed(vectors[0].bytes(t, "seed"))

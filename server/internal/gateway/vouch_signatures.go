@@ -24,7 +24,7 @@ import (
 // only a faulty one runs out.
 const maxProofs = 4000
 
-// signing signs this replica's answers, and gathers the signatures of its peers (docs/receipts.md).
+// signing signs this replica's answers, and gathers the signatures of its peers (docs/audit.md#receipts).
 type signing struct {
 	s       *Server
 	key     atomic.Pointer[crypto.Signer]

@@ -7,8 +7,9 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
 
-// This file notices when requests keep waiting although the primary stays in office (docs/internals/waits.md). It only
-// informs the operators, and has no effect on the protocol. It has no clock.
+// This file notices when requests keep waiting although the primary stays in office
+// (docs/internals/flow-control.md#long-waits). It only informs the operators, and has no effect on the protocol. It has
+// no clock.
 
 const (
 	// A spell of long waits ends after a gap of this length, and is reported once it has lasted as long. It therefore

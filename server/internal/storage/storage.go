@@ -22,7 +22,7 @@
 // directory read-only, space.go computes how much free space a replica needs, and presence.go notices if the directory
 // disappears.
 //
-// docs/disks.md describes the directory for operators, and docs/internals/log-format.md describes the log.
+// docs/operations.md#disks describes the directory for operators, and docs/internals/log-format.md describes the log.
 package storage
 
 import (

@@ -31,7 +31,7 @@ const (
 	usersFile = "app:$2y$04$kW27Lzeqha/vTRm0zAfiROtZYqBCKf5pMNvVxxbMTNMB8UcfTGs4a\n"
 )
 
-// plainLine matches the lines of a configuration that docs/balancers.md says to delete for TLS.
+// plainLine matches the lines of a configuration that its comments say to delete for TLS.
 var plainLine = regexp.MustCompile(`(?m)^.*#plain\n`)
 
 func withTLS(configuration string) string {

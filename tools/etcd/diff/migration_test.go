@@ -19,7 +19,7 @@ import (
 	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
 )
 
-// A site is a directory in which a user types the commands of docs/etcd-migration.md.
+// A site is a directory in which a user types the commands of docs/etcd.md#move-from-etcd.
 type site struct {
 	*testing.T
 	dir string

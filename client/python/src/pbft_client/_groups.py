@@ -1,4 +1,4 @@
-"""Lets concurrent writes share one signature and one signed answer (docs/internals/libraries.md)."""
+"""Lets concurrent writes share one signature and one signed answer (docs/internals/client.md#the-libraries)."""
 
 import time
 from collections.abc import Awaitable, Collection

@@ -1,4 +1,4 @@
-"""Takes, renews and releases a lock by the recipe in docs/locks.md. Its coroutines run on the process's loop."""
+"""Takes, renews and releases a lock by the recipe in docs/kv.md#locks. Its coroutines run on the process's loop."""
 
 import asyncio
 import logging

@@ -41,7 +41,7 @@ def explain_reused(key: str) -> str:
     return (
         f"the idempotency key {key!r} was already used for another operation, so this one was not executed; an earlier "
         "write under this key was executed, so only a different write needs a new key, and a repeat under a new key "
-        "would be executed twice (see docs/retries.md)"
+        "would be executed twice (see docs/api.md#retries)"
     )
 
 

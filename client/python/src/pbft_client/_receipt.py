@@ -1,4 +1,4 @@
-"""Receipts, as docs/receipts.md defines them."""
+"""Receipts, as docs/audit.md#receipts defines them."""
 
 import os
 from dataclasses import replace

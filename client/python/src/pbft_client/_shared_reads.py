@@ -1,4 +1,4 @@
-"""Lets concurrent gets share one question, and so one signed answer (docs/internals/libraries.md)."""
+"""Lets concurrent gets share one question, and so one signed answer (docs/internals/client.md#the-libraries)."""
 
 import asyncio
 import enum

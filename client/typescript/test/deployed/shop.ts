@@ -9,7 +9,7 @@ import { connect, NumberTakenError, type Receipt, type SignedRequest, UnknownOut
 
 const client = await connect({ config: "pbft.yaml", key: "shop.pem" });
 
-/** Executes an operation exactly once without an idempotency key, as docs/numbers.md describes. */
+/** Executes an operation exactly once without an idempotency key, as docs/reference/requests.md describes. */
 async function submit(op: string, request?: SignedRequest): Promise<Receipt> {
   try {
     return await (request ? client.send(request) : client.submit(op));

@@ -12,7 +12,7 @@ const (
 	disksTest = "TestWritesAreRefusedWhileADiskIsLowAndThoseWithRoomAreNoQuorum"
 )
 
-// diskMutations break the rule for low disks (docs/internals/timers.md).
+// diskMutations break the rule for low disks (docs/internals/flow-control.md#limits-on-timers).
 var diskMutations = []mutation{
 	{id: "d1", what: "one replica's claim of a low disk stops the writes",
 		scenario: "TestOneFaultyReplicaCannotGetWritesRefused", says: "refuse writes, by saying", patches: []patch{

@@ -10,7 +10,7 @@ const (
 )
 
 // entryMutations break direct reads (docs/internals/mirror.md), and the trial of an upgrade
-// (docs/internals/deployment.md).
+// (docs/internals/programs.md#from-a-proposal-to-its-activation).
 var entryMutations = []mutation{
 	{id: "en1", what: "a direct read accepts a page that is older than the present", pkg: directReadPackage,
 		scenario: "TestAGetReturnsItsOwnEntryAsOfNow", says: "want [a=7]", patches: []patch{

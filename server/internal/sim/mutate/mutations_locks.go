@@ -10,7 +10,7 @@ const (
 
 func init() { mutations = append(mutations, lockMutations...) }
 
-// lockMutations break the rules by which the Go client keeps and releases a lock (docs/internals/locks.md).
+// lockMutations break the rules by which the Go client keeps and releases a lock (docs/internals/client.md#locks).
 var lockMutations = []mutation{
 	{id: "lk1", what: "a renewal waits for a number behind its holder's writes", pkg: kvPackage,
 		scenario: waitingForANumber, says: lostToOwnWrites, patches: []patch{

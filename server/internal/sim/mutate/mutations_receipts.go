@@ -9,7 +9,7 @@ const (
 	savedSamples = "TestThePublishedSavedProofsAreJudgedAsTheySay"
 )
 
-// receiptMutations break the rules by which "pbft verify" reads a file (docs/receipts.md).
+// receiptMutations break the rules by which "pbft verify" reads a file (docs/audit.md#receipts).
 var receiptMutations = []mutation{
 	{id: "c56", what: "a genuine proof vouches for another in the same file", pkg: "client/command",
 		scenario: savedSamples, says: "got exit code 0, but valid is false", patches: []patch{
