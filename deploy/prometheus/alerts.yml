@@ -407,7 +407,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports that the program's timers keep failing."
-          description: The events with the topic program/fault give the reasons. See docs/programs.md#timers.
+          description: The events with the topic program/fault give the reasons. See docs/programs.md.
 
       - alert: PBFTTimersAlwaysDue
         expr: |
