@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/pbft-go/pbft/client/internal/privateapi"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
@@ -138,7 +139,7 @@ func (p *proxy) startRenewals(stream pb.Lease_LeaseKeepAliveServer, renewals cha
 }
 
 func (p *proxy) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
-	r, err := p.changeLease(ctx, &op.Op{Kind: op.KindKeepAlive, Lease: id})
+	r, err := p.changeLease(privateapi.AsKeepAlive(ctx), &op.Op{Kind: op.KindKeepAlive, Lease: id})
 	if errors.Is(err, rpctypes.ErrGRPCTimeout) && p.store.quorum.lost() {
 		return nil, rpctypes.ErrGRPCNoLeader
 	}

@@ -1,6 +1,10 @@
 package pbftclient
 
-import "time"
+import (
+	"time"
+
+	"github.com/pbft-go/pbft/client/internal/privateapi"
+)
 
 // Each group costs a signature and its verification at every replica, and each batch a round of votes and a sync. A
 // busy client therefore lets new requests gather until they are as many as those that are unanswered. The primary
@@ -37,7 +41,7 @@ func (c *Client) joinGathering(r *slot) {
 
 	g.requests++
 	g.bytes += r.size()
-	if r.renewal || r.sent || g.bytes >= maxFrame {
+	if r.renewal || r.sent || g.bytes >= maxFrame || privateapi.IsKeepAlive(r.ctx) {
 		c.endGathering()
 	} else {
 		c.reviewGathering()

@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -67,13 +68,12 @@ func TestOneOrTwoCallersNeverWait(t *testing.T) {
 }
 
 func TestWritesGatherWhileMoreAreUnanswered(t *testing.T) {
-	start := func(x *stepCluster, renewal bool, op string) {
-		ctx := x.Context()
-		if renewal {
-			ctx = privateapi.AsRenewal(ctx)
-		}
+	start := func(ctx context.Context, x *stepCluster, op string) {
 		x.s.order(ctx, new(x.placed+1), []*Call{{Op: []byte(op), Done: func(*Call) {}}})
 	}
+	renew := func(x *stepCluster) { start(privateapi.AsRenewal(x.Context()), x, "renew") }
+	keepAlive := func(x *stepCluster) { start(privateapi.AsKeepAlive(x.Context()), x, "keep alive") }
+	fill := func(x *stepCluster) { start(x.Context(), x, strings.Repeat("x", maxFrame)) }
 	answer := func(x *stepCluster) {
 		for i := range x.replicas {
 			for x.read(i) || x.execute(i) || x.hear(i) {
@@ -91,8 +91,9 @@ func TestWritesGatherWhileMoreAreUnanswered(t *testing.T) {
 		"as many join":            {want: 10, event: func(x *stepCluster) { x.place(7) }},
 		"the others are answered": {want: 3, event: answer},
 		"nothing is answered":     {want: 3, event: func(*stepCluster) { time.Sleep(maxGathering) }},
-		"a lock is renewed":       {want: 4, event: func(x *stepCluster) { start(x, true, "renew") }},
-		"they fill a message":     {want: 4, event: func(x *stepCluster) { start(x, false, strings.Repeat("x", maxFrame)) }},
+		"a lock is renewed":       {want: 4, event: renew},
+		"a lease is kept alive":   {want: 4, event: keepAlive},
+		"they fill a message":     {want: 4, event: fill},
 		"another is refused":      {want: 4, event: func(x *stepCluster) { x.s.onRefusal(x.c.conns[0], &refusal, nil) }},
 	} {
 		withUnanswered(t, 10, func(x *stepCluster) {

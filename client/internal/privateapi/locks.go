@@ -26,3 +26,14 @@ func AsRenewal(ctx context.Context) context.Context {
 
 // IsRenewal reports whether a context comes from AsRenewal.
 func IsRenewal(ctx context.Context) bool { return ctx.Value(renewalKey{}) != nil }
+
+type keepAliveKey struct{}
+
+// AsKeepAlive returns a context whose writes are sent without waiting for others to join them. Unlike renewals, they
+// overtake nobody, because a proxy's callers can send so many that all other writes would starve.
+func AsKeepAlive(ctx context.Context) context.Context {
+	return context.WithValue(ctx, keepAliveKey{}, true)
+}
+
+// IsKeepAlive reports whether a context comes from AsKeepAlive.
+func IsKeepAlive(ctx context.Context) bool { return ctx.Value(keepAliveKey{}) != nil }
