@@ -34,6 +34,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/client/door"
 	"github.com/pbft-go/pbft/client/internal/supervisor"
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/platform"
@@ -47,6 +48,7 @@ const programName = "pbft client"
 func Main(names cli.Names) int {
 	platform.ForbidCoreDumps()
 	supervisor.TakeOver()
+	door.CollectRarely()
 	beforeExit := watchInterrupts()
 
 	signals := make(chan os.Signal, 2)

@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"regexp"
-	"runtime"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -163,7 +162,6 @@ func (p *program) serve(
 	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
 
-	defer runtime.KeepAlive(door.NewBallast())
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: p.log,
 		Succession: p.succession(c, o), Origins: flags.origins, Probes: probes,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -201,6 +200,6 @@ func (p *Proxy) Serve(ctx context.Context) error {
 		}
 	}
 
-	defer runtime.KeepAlive(door.NewBallast())
+	door.CollectRarely()
 	return Serve(ctx, p.ports, p.Options)
 }
