@@ -46,7 +46,19 @@ func (l *targetLoad) dialEtcd(ctx context.Context) (caller, error) {
 		return l.checkEntries(len(r.Kvs))
 	}
 
+	history := func(ctx context.Context, key, _ string) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		r := <-client.Watch(ctx, key, clientv3.WithRev(1))
+		if len(r.Events) == 0 {
+			return errors.Join(errNoValue, r.Err())
+		}
+		return l.checkValue(string(r.Events[0].Kv.Value))
+	}
+
 	switch {
+	case l.History:
+		return history, nil
 	case l.Steps > 0:
 		return putAll, nil
 	case l.Entries > 0:

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -15,7 +16,7 @@ import (
 // dialProxy returns a caller that sends JSON or unary gRPC to "pbft serve".
 func (l *targetLoad) dialProxy() (caller, error) {
 	if l.Plain == plainJSON {
-		return l.callerOf(proxyJSON{client: l.dialJSON("http://"+l.Endpoint, nil)}), nil
+		return l.callerOf(proxyJSON{client: l.dialJSON("http://"+l.Endpoint, nil), prove: l.Proved}), nil
 	}
 
 	conn, err := dialGRPC(l.Endpoint, nil)
@@ -27,23 +28,28 @@ func (l *targetLoad) dialProxy() (caller, error) {
 }
 
 // proxyJSON calls the proxy as the README does with curl.
-type proxyJSON struct{ client *jsonClient }
+type proxyJSON struct {
+	client *jsonClient
+	prove  bool
+}
 
 // jsonOperation is the body of a call of /request or /read.
 type jsonOperation struct {
-	Data string `json:"data"`
+	Data  string `json:"data"`
+	Prove bool   `json:"prove,omitempty"`
 }
 
 func (p proxyJSON) put(ctx context.Context, key, value string) error {
 	idempotencyKey := rand.Text()
 	header := http.Header{"Idempotency-Key": {idempotencyKey}}
-	put := jsonOperation{Data: string(putOperation(key, value))}
+	put := jsonOperation{Data: string(putOperation(key, value)), Prove: p.prove}
 
 	var answer struct {
 		Status         string
 		Result         string
 		IdempotencyKey string `json:"idempotency_key"`
 		Repeated       bool
+		Receipt        json.RawMessage
 	}
 	if err := p.client.post(ctx, "/request", header, put, &answer); err != nil {
 		return err
@@ -51,6 +57,9 @@ func (p proxyJSON) put(ctx context.Context, key, value string) error {
 
 	if err := checkPut(replyStatus("REPLY_STATUS_"+answer.Status), answer.Result); err != nil {
 		return err
+	}
+	if p.prove && len(answer.Receipt) <= len("null") {
+		return errors.New("the answer to a put lacks the receipt that it has asked for")
 	}
 	return checkFresh(idempotencyKey, answer.IdempotencyKey, answer.Repeated)
 }

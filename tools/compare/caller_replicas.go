@@ -50,7 +50,6 @@ func loadMember(dir, name string) (*member, error) {
 
 // connectMember returns a Go client with the given name, whose files are in dir.
 func connectMember(dir, name string) (*pbftclient.Client, error) {
-
 	m, err := loadMember(dir, name)
 	if err != nil {
 		return nil, err
@@ -106,7 +105,22 @@ func (l *targetLoad) dialReplicas(name string) (caller, error) {
 		return l.checkEntries(len(page))
 	}
 
+	history := func(ctx context.Context, key, _ string) error {
+		found := errNoValue
+		for item, err := range client.KeyHistory(ctx, key, "") {
+			if err != nil {
+				return err
+			}
+			if item.Kind == pbftclient.HistoryPut {
+				found = l.checkValue(string(item.Value))
+			}
+		}
+		return found
+	}
+
 	switch {
+	case l.History:
+		return history, nil
 	case l.Steps > 0:
 		return putAll, nil
 	case l.Entries > 0:

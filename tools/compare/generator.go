@@ -66,9 +66,9 @@ const (
 )
 
 // fillers returns the fillers of n callers.
-func fillers(seed, n int) (all []string) {
+func (s shape) fillers(seed, n int) (all []string) {
 	for i := range n {
-		all = append(all, newWorker(nil, shape{}, seed, i).value[len(key(0)):])
+		all = append(all, newWorker(nil, s, seed, i).value[len(key(0)):])
 	}
 	return all
 }
@@ -126,7 +126,7 @@ func measureGenerators(ctx context.Context, all []*generator, t target, l *load,
 	if l.Reads {
 		o.Call = getCall
 	}
-	o.Fillers = fillers(l.Seed, l.InFlight/len(all))
+	o.Fillers = l.fillers(l.Seed, l.InFlight/len(all))
 
 	if err := prepareAll(len(all), func(i int) error { return all[i].begin(ctx, o) }); err != nil {
 		return nil, err

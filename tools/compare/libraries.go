@@ -36,7 +36,18 @@ func libraryShapes(in language) []shape {
 		}
 	}
 	all = append(all, shape{Name: "6 processes with 30 puts each", InFlight: 6 * 30, Connections: 6})
+	return throughLibrary(in, all...)
+}
 
+// largeLibraryShapes returns the loads with large values for a language.
+func largeLibraryShapes(in language) []shape {
+	return throughLibrary(in,
+		shape{Name: "1 large put", InFlight: 1, Large: true},
+		shape{Name: "1 large get", InFlight: 1, Large: true, Reads: true})
+}
+
+// throughLibrary completes shapes that go through the libraries for a language.
+func throughLibrary(in language, all ...shape) []shape {
 	for i := range all {
 		all[i].Name = fmt.Sprintf("library for %s, %s", in, all[i].Name)
 		all[i].Library = in
@@ -80,7 +91,20 @@ func (all *generators) measure(ctx context.Context, t target, l *load, to connec
 		}
 		all.running[l.Library] = append(all.running[l.Library], g)
 	}
-	return measureGenerators(ctx, all.running[l.Library][:l.Connections], t, l, order{connection: to, Keys: keyCount})
+	running := all.running[l.Library][:l.Connections]
+	if !l.Large {
+		return measureGenerators(ctx, running, t, l, order{connection: to, Keys: keyCount})
+	}
+
+	// These systems have not been filled, so the load has a single key, which gets its value first.
+	fill := order{connection: to, Call: putCall, Keys: 1, Count: 1, Fillers: l.fillers(l.Seed, 1)}
+	if err := running[0].begin(ctx, fill); err != nil {
+		return nil, err
+	}
+	if _, err := running[0].end(ctx); err != nil {
+		return nil, err
+	}
+	return measureGenerators(ctx, running, t, l, order{connection: to, Keys: 1})
 }
 
 // libraryReplicas is a cluster of replicas that run kv, and are called through our libraries.

@@ -137,7 +137,7 @@ func checkGenerator(t *testing.T, s *sites, in language, to connection) {
 
 	// Without a count, the callers go on until they are stopped. This also fails if the generator's clock is not ours.
 	from := monotonicMicroseconds()
-	check(t, v.begin(t.Context(), order{connection: to, Call: putCall, Keys: 1, Fillers: fillers(0, callers)}))
+	check(t, v.begin(t.Context(), order{connection: to, Call: putCall, Keys: 1, Fillers: shape{}.fillers(0, callers)}))
 	r, err := v.end(t.Context())
 	check(t, err)
 

@@ -139,7 +139,7 @@ func (c *pbft) grantCallers(ctx context.Context, n int) error {
 			return err
 		}
 
-		const rights = pbftclient.RightSubmit | pbftclient.RightQuery
+		const rights = pbftclient.RightSubmit | pbftclient.RightQuery | pbftclient.RightHistory
 		_, err = admin.Grant(ctx, pbftclient.Grant{Name: name, Key: request.Key(keys.Public(key)), Rights: rights, IDs: 1})
 		return err
 	})

@@ -35,6 +35,10 @@ type shape struct {
 	Steps int `json:"steps,omitempty"`
 	// Entries, if it is not 0, makes every request list that many entries with their values. It is a power of ten.
 	Entries int `json:"entries,omitempty"`
+	// History makes every request list the changes of one key. etcd has no such call, and serves a watch from revision 1.
+	History bool `json:"history,omitempty"`
+	// Proved makes each put with JSON ask for its receipt. etcd has none, and gets an ordinary put.
+	Proved bool `json:"proved,omitempty"`
 	// Command, if it is not empty, makes every request a process of pbft or etcdctl.
 	Command command `json:"command,omitempty"`
 	// Counter makes every request increment the same key: with add in kv, and with a loop of compare-and-swap in etcd.
@@ -96,7 +100,8 @@ func (s shape) size() (keys, bytes int) {
 // sameSystems reports whether two shapes run on the same pair of clusters.
 func (s shape) sameSystems(t shape) bool {
 	return s.Proxied == t.Proxied && s.Comet == t.Comet && s.Served == t.Served && s.Large == t.Large &&
-		(s.Plain == "") == (t.Plain == "") && (s.Library == "") == (t.Library == "") && (s.Command == "") == (t.Command == "")
+		(s.Plain == "") == (t.Plain == "") && (s.Library == "") == (t.Library == "") &&
+		(s.Command == "") == (t.Command == "") && s.History == t.History
 }
 
 // needsKeys reports whether a shape is set up only for a cluster with keys.
@@ -107,6 +112,7 @@ func (s shape) needsValues() bool { return !s.Large && (s.Served || (!s.Comet &&
 
 var shapes = slices.Concat(
 	goShapes, largeShapes, commandShapes, libraryShapes(python), libraryShapes(typescript), libraryShapes(golang),
+	largeLibraryShapes(python), largeLibraryShapes(typescript),
 )
 
 // goShapes holds the loads that are generated in Go.
@@ -125,6 +131,8 @@ var goShapes = []shape{
 	{Name: "1 list of 10", InFlight: 1, Connections: 1, Blocking: true, Entries: 10},
 	{Name: "1 list of 1,000", InFlight: 1, Connections: 1, Blocking: true, Entries: 1000},
 
+	{Name: "1 history of a key", InFlight: 1, Connections: 1, Blocking: true, History: true},
+
 	{Name: "plain JSON, 1 connection", InFlight: 1, Connections: 1, Plain: plainJSON},
 	{Name: "plain JSON, 200 connections", InFlight: 200, Connections: 200, Plain: plainJSON},
 	{Name: "plain JSON, 32 reconnecting", InFlight: 32, Connections: 32, Plain: plainJSON, Reconnects: true},
@@ -134,6 +142,8 @@ var goShapes = []shape{
 
 	servedShape("proxy JSON puts, 1 connection", shape{Connections: 1, Plain: plainJSON}),
 	servedShape("proxy JSON puts, 200 connections", shape{Connections: 200, Plain: plainJSON}),
+	servedShape("proxy JSON puts with receipts, 1 connection", shape{Connections: 1, Plain: plainJSON, Proved: true}),
+	servedShape("proxy JSON puts with receipts, 200 connections", shape{Connections: 200, Plain: plainJSON, Proved: true}),
 	servedShape("proxy JSON reads, 1 connection", shape{Connections: 1, Plain: plainJSON, Reads: true}),
 	servedShape("proxy JSON reads, 200 connections", shape{Connections: 200, Plain: plainJSON, Reads: true}),
 	servedShape("proxy gRPC puts, 1 connection", shape{Connections: 1, Plain: plainGRPC}),

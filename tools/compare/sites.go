@@ -203,7 +203,8 @@ func (s *sites) fill(ctx context.Context) error {
 	if err := s.restart(ctx, s.writer); err != nil {
 		return err
 	}
-	_, _, err := s.writer.run(ctx, order{Call: fillCall, Keys: siteKeys, Count: 1, Fillers: fillers(0, siteKeys)})
+	fill := order{Call: fillCall, Keys: siteKeys, Count: 1, Fillers: shape{}.fillers(0, siteKeys)}
+	_, _, err := s.writer.run(ctx, fill)
 	return err
 }
 

@@ -45,7 +45,7 @@ var rows = []row{
 
 // lone returns the order for one caller that makes count calls.
 func lone(a action, count int) order {
-	return order{Call: a, Keys: siteKeys, Count: count, Fillers: fillers(0, 1)}
+	return order{Call: a, Keys: siteKeys, Count: count, Fillers: shape{}.fillers(0, 1)}
 }
 
 // firstPuts measures the time from creating a client to the answer of its first put.
@@ -94,7 +94,7 @@ func putsAfterPauses(ctx context.Context, s *sites, name string) error {
 // is a mean. That needs many gets, which the visitors make at the same time.
 func busyGets(ctx context.Context, s *sites, name string) error {
 	const writers = 20
-	churn := order{connection: s.writer.connection, Call: churnCall, Keys: 1, Fillers: fillers(0, writers)}
+	churn := order{connection: s.writer.connection, Call: churnCall, Keys: 1, Fillers: shape{}.fillers(0, writers)}
 	if err := s.writer.begin(ctx, churn); err != nil {
 		return err
 	}
