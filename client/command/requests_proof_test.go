@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -79,6 +80,24 @@ func TestAGenuineProofDoesNotVouchForAnotherBesideIt(t *testing.T) {
 		}
 		wantVerdict(t, `{"answer":null,"note":{"receipt":{}},"receipt":`+receipt+`}`, r.file, exitOK, "put bob 5\n")
 		wantVerdict(t, `{"receipt":"R-481","answer":`+answer+`}`, r.file, exitOK, "get bob")
+	})
+}
+
+func TestAThousandCallersOfAProxyAllGetTheirReceipts(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		call := startSigned(t, "state_machine: kv").startProxy(t)
+
+		var callers sync.WaitGroup
+		var failure sync.Once
+		for range 1000 {
+			callers.Go(func() {
+				if got := call("/request", `{"data":"put bob 5","prove":true}`); !strings.Contains(got, `"signatures":`) {
+					failure.Do(func() { t.Errorf("a caller got no receipt: %s", got) })
+				}
+			})
+		}
+		callers.Wait()
 	})
 }
 

@@ -40,18 +40,15 @@ func (b behindPort) Answer(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv
 		return nil, err
 	}
 
-	// The signers of a receipt are told which batch executed the request, so this replica finds its own receipt first.
-	// It catches up, because the caller may have had its result from faster replicas.
-	var found *pbftv1.GetReceiptResponse
+	// The signers of a receipt are told which batch executed the request.
+	var batch uint64
 	if signedanswer.IsReceipt(in.GetSubject()) {
-		b.refresh(ctx)
-		wanted := &pbftv1.GetReceiptRequest{Client: string(in.GetOp()), Number: in.GetNumber()}
-		if found, err = (handlers{Server: b.Server}).GetReceipt(ctx, wanted); err != nil {
+		if batch, err = b.batchOf(ctx, string(in.GetOp()), in.GetNumber()); err != nil {
 			return nil, err
 		}
 	}
 
-	out, err := b.prove(ctx, in, found.GetReceipt().GetN())
+	out, err := b.prove(ctx, in, batch)
 	if err != nil {
 		return nil, api.Unavailable(ctx, err)
 	}

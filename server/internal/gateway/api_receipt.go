@@ -18,6 +18,10 @@ import (
 // disk, which holds up execution.
 const maxReceipts = 100
 
+// recentBatches is the number of batches for which a request's proof costs no more than it would have at the time of
+// the write. Those proofs do not count against maxReceipts, because a proxy needs one for each write that asks for it.
+const recentBatches = 128
+
 var errNoKeys = status.Error(codes.FailedPrecondition,
 	"the replicas have no keys, so their signatures prove nothing: see nodes[].key in the configuration")
 
@@ -55,6 +59,20 @@ func (a handlers) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) 
 		return nil, a.port.OutcomeError(ctx, &result, in.GetClient())
 	}
 	return &pbftv1.GetReceiptResponse{Receipt: receipt}, nil
+}
+
+// batchOf returns the batch that has executed a request, which the caller must be allowed to see.
+func (s *Server) batchOf(ctx context.Context, client string, number uint64) (uint64, error) {
+	// Lookup catches up if it must, as when the caller has had its result from faster replicas.
+	_, _, result, err := s.backend.Lookup(ctx, client, 0, number)
+	if err == nil && result.Status == request.StatusOK {
+		if _, _, last, err := s.backend.ClientInfo(ctx, ""); err == nil && last-result.N < recentBatches {
+			return result.N, nil
+		}
+	}
+
+	found, err := handlers{Server: s}.GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: client, Number: number})
+	return found.GetReceipt().GetN(), err
 }
 
 // signsOutcomes reports whether the cluster signs SUBJECT_OUTCOME and SUBJECT_PROGRESS. A client without a key can be
