@@ -50,7 +50,8 @@ func (l *targetLoad) runCommand(ctx context.Context, key, value string) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
-	_, err = l.execute(ctx, []string{"backup"}, []string{"snapshot", "save"}, filepath.Join(dir, "state"))
+	// The flag makes another commit, whose default may differ, do the same work.
+	_, err = l.execute(ctx, []string{"backup", "--history"}, []string{"snapshot", "save"}, filepath.Join(dir, "state"))
 	return err
 }
 
