@@ -269,8 +269,9 @@ func IsLowDisk(err error) bool {
 	return low
 }
 
-// RefusesKind is like [RefusesGroup], for one request. Administration is exempt from low disks, because it may take a
-// vote to stop whatever is filling them. A server that has room also orders reads, which is rarely necessary.
+// RefusesKind reports whether err, a backend's reason for not accepting requests, applies to a request of the given
+// kind. Administration is exempt from low disks, because it may take a vote to stop whatever is filling them. A server
+// that has room also orders reads, which is rarely necessary.
 func RefusesKind(err error, kind request.Kind) bool {
 	if !IsLowDisk(err) {
 		return err != nil
