@@ -164,7 +164,7 @@ func TestASurvivorKeepsItsState(t *testing.T) {
 				}
 				l.stop(0, 1, 2)
 				l.app = func(int) statemachine.StateMachine { return nil }
-				l.seal(l.info(3).Epoch+1, map[int]int{0: 3, 1: 3, 2: 3, 3: 3}, nil)
+				l.seal(l.info(3).Epoch+1, map[int]int{0: 3, 1: 3, 2: 3, 3: 3}, rollBackAt(time.Now()))
 				l.start(0, 1, 2, 3)
 				l.wantAnswer("put other 1")
 				c := l.client()

@@ -51,9 +51,9 @@ func Compare(o CompareOptions) (*Comparison, error) { return offline.Compare(o) 
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
 // the old epoch can continue until a quorum has sealed the same state.
 //
-// The state includes the batches that the replica has only accepted, because they may have been answered. Seal succeeds
-// even if this program gives different answers from the previous one, or if batches are missing. The result reports
-// both cases, in which all hosts should seal again with the same SealOptions.Rollback.
+// The state includes the batches that the replica has only accepted, because they may have been answered. Unless
+// SealOptions.Rollback is set, Seal fails and creates nothing if batches are missing, if this program gives different
+// answers from the previous one, or if it cannot verify borrowed data. All hosts must then seal with the same Rollback.
 func Seal(o SealOptions) (*Sealed, error) { return offline.Seal(o) }
 
 // RehearseSeal is like [Seal], but does its work in a temporary directory, which it deletes. The result names the

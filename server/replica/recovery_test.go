@@ -168,6 +168,26 @@ func (l *epochLab) seal(epoch uint64, from map[int]int, edit func(*replica.SealO
 	return first
 }
 
+// sealAsRollback is like seal, for data that Seal must refuse unless it is asked for a rollback.
+func (l *epochLab) sealAsRollback(epoch uint64, from map[int]int, edit func(*replica.SealOptions)) *replica.Sealed {
+	l.t.Helper()
+	now := time.Now()
+	return l.seal(epoch, from, func(o *replica.SealOptions) {
+		if edit != nil {
+			edit(o)
+		}
+		if _, err := replica.Seal(*o); err == nil || !strings.Contains(err.Error(), "SealOptions.Rollback") {
+			l.t.Fatalf("replica %d: got %v, want an error that asks for a rollback", o.Index, err)
+		}
+		o.Rollback = now
+	})
+}
+
+// rollBackAt returns an edit for seal that asks for a rollback.
+func rollBackAt(now time.Time) func(*replica.SealOptions) {
+	return func(o *replica.SealOptions) { o.Rollback = now }
+}
+
 var ownData = map[int]int{0: 0, 1: 1, 2: 2, 3: 3}
 
 func TestAnotherProgramKeepsTheAnswersFromBeforeAnOrderlyStop(t *testing.T) {
@@ -237,7 +257,7 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 
 		l.crash(everyone...)
 		l.app = steps(10)
-		s := l.seal(1, ownData, nil)
+		s := l.sealAsRollback(1, ownData, nil)
 		if s.ChangedAt != 1 || !strings.Contains(s.Changed, "batch 1 gives a different answer") {
 			t.Errorf("seal reported %+v, want a changed answer in batch 1", s)
 		}
@@ -354,7 +374,9 @@ func TestSealContinuesAChangedClusterThatLostThreeDisks(t *testing.T) {
 		}
 
 		l.app = steps(10)
+		now := time.Now()
 		s := l.seal(5, map[int]int{1: added, 2: added, 3: added, added: added}, func(o *replica.SealOptions) {
+			o.Rollback = now
 			o.Config.AppVersion, o.Config.RulesVersion, o.Config.ClusterState = 1, 1, config.Existing
 		})
 		if s.ChangedAt != 0 || s.Lacks != 0 || !strings.Contains(s.Settings, "change app_version from") ||
@@ -380,12 +402,21 @@ func TestSealKeepsSavedAnswersUnlessToldToReplay(t *testing.T) {
 		l.count(0, 6)
 		l.stop(everyone...)
 		l.app = steps(10)
-		s := l.seal(1, ownData, func(o *replica.SealOptions) { o.Replay = true })
+		s := l.sealAsRollback(1, ownData, func(o *replica.SealOptions) { o.Replay = true })
 		if s.ChangedAt != 5 {
 			t.Errorf("seal reported %+v, want a change at batch 5, the first after the certified state", s)
 		}
 		l.start(everyone...)
 		l.wantResult("get", 24)
+	})
+}
+
+func TestSealTrustsAStateThatItCannotVerifyOnlyInARollback(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := adderLab(t, steps(1))
+		l.count(0, 1) // No certificate covers this batch.
+		l.stop(everyone...)
+		l.sealAsRollback(1, map[int]int{1: 0}, nil)
 	})
 }
 
@@ -399,7 +430,7 @@ func TestSealCountsTheBatchesThatItLacks(t *testing.T) {
 		})
 		l.count(1, 4)
 		l.stop(everyone...)
-		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 1 || s.Lacks != 3 {
+		if s := l.sealAsRollback(1, map[int]int{3: 3}, nil); s.Executed != 1 || s.Lacks != 3 {
 			t.Errorf("seal reported %+v, want Executed = 1 and Lacks = 3", s)
 		}
 	})
@@ -423,7 +454,7 @@ func TestSealKeepsAnAcceptedBatchUnlessToldToDropIt(t *testing.T) {
 
 		l.file = before
 		upToFirst := func(o *replica.SealOptions) { o.UpTo = new(uint64(1)) }
-		if s := l.seal(1, map[int]int{3: 3}, upToFirst); s.Executed != 1 || s.Undecided != 1 {
+		if s := l.sealAsRollback(1, map[int]int{3: 3}, upToFirst); s.Executed != 1 || s.Undecided != 1 {
 			t.Errorf("seal reported %+v, want Executed = 1 and Undecided = 1", s)
 		}
 		l.file = before

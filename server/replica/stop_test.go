@@ -92,7 +92,7 @@ func (l *epochLab) sealWithoutReplica3() *config.Config {
 	before := l.file
 	l.stop(0, 1, 2, 3)
 	l.app = func(int) statemachine.StateMachine { return nil }
-	l.seal(1, map[int]int{0: 0, 1: 0, 2: 0}, nil)
+	l.seal(1, map[int]int{0: 0, 1: 0, 2: 0}, rollBackAt(time.Now()))
 	return before
 }
 

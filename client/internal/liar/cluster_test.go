@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -292,6 +293,10 @@ func (c *cluster) trySeal() bool {
 			Dir: must(c.config.LocateData(i)), Config: &next, Index: i, KeyFile: c.keyFile(i),
 			StateMachine: application(&next, c.truth),
 		})
+		if err != nil && strings.Contains(err.Error(), "its state lacks") {
+			c.t.Logf("replica %d has stopped too early, so they start again: %v", i, err)
+			return false
+		}
 		c.check(err)
 		votes = append(votes, sealed.Vote)
 		ends = append(ends, sealed.Executed)

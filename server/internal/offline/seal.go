@@ -39,7 +39,7 @@ type SealOptions struct {
 	// UpTo, if it is not nil, drops the batches after this one, unless they are known to be committed.
 	UpTo *uint64
 	// Rollback, if it is not zero, declares that the seal may lose answered writes. It is the present time, and must be
-	// the same on all hosts. The floor is derived from it. The result warns if it is zero although it is needed.
+	// the same on all hosts. The floor is derived from it. Without it, Seal refuses a state that shows a loss.
 	Rollback time.Time
 
 	// Current is the configuration that this host has used so far, if it is known. It supplies the previous addresses of
@@ -81,11 +81,11 @@ const BorrowData = `get a copy of the data directory of a survivor, and run ` +
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
 // the old epoch can continue until a quorum has sealed the same state.
 //
-// The state includes the batches that the replica has only accepted, because they may have been answered. Seal succeeds
-// even if this program gives different answers from the previous one, or if batches are missing. The result reports
-// both cases.
+// The state includes the batches that the replica has only accepted, because they may have been answered. Unless
+// SealOptions.Rollback is set, Seal fails and creates nothing if batches are missing, if this program gives different
+// answers from the previous one, or if it cannot verify borrowed data.
 func Seal(o SealOptions) (*Sealed, error) {
-	s, _, err := Sealing{SealOptions: o}.Seal()
+	s, _, err := Sealing{SealOptions: o, refuseLoss: true}.Seal()
 	return s, err
 }
 

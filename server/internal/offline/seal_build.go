@@ -28,6 +28,9 @@ type Sealing struct {
 	Proposal time.Time
 	// Bar holds the public keys that a rollback bars.
 	Bar []string
+
+	// refuseLoss is for callers that have no later step at which a loss would be refused, as "recover finish" does.
+	refuseLoss bool
 }
 
 // Seal is like the function Seal, but also returns the tail of the log, including any batches that the state lacks.

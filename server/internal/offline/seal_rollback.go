@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/pbft-go/pbft/config"
@@ -17,6 +18,10 @@ func (f *finisher) recordSeal() (err error) {
 	}
 
 	if at.IsZero() {
+		if loss := f.loss(); loss != "" && o.refuseLoss {
+			return fmt.Errorf("%s was not sealed, because %s: use the data of another replica, or accept the loss of "+
+				"answered writes by giving all hosts the same SealOptions.Rollback", o.Dir, loss)
+		}
 		if doubt != "" {
 			f.warn("%s, so numbers may repeat unless all hosts set Rollback", doubt)
 		}
@@ -32,6 +37,21 @@ func (f *finisher) recordSeal() (err error) {
 	}
 	f.report.outcome.Doubt = doubt
 	return nil
+}
+
+// loss says why the state may contradict what clients have been told, or returns "" if the data shows no such reason.
+func (f *finisher) loss() string {
+	switch s := f.report; {
+	case s.Lacks > 0 || s.Undecided > 0:
+		return fmt.Sprintf("its state lacks %d batches that may have been answered", s.Lacks+s.Undecided)
+	case s.ChangedAt > 0:
+		return s.Changed
+	case s.Fetched:
+		return "it holds only what a replica has fetched after losing its data"
+	case f.o.Borrowed && (!f.proven || f.believesEffects):
+		return "its state is borrowed, and cannot be verified"
+	}
+	return ""
 }
 
 func (f *finisher) basis() basis {
