@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -47,6 +48,29 @@ func (m *members) checkAdmins(next *config.Config) error {
 	}
 	return fmt.Errorf("admins must include your own key %s: add the new key first, with admin_quorum=%d, and then use "+
 		"it to remove yours", m.own, max(m.Config.AdminQuorum, 1))
+}
+
+// checkRoom refuses to lower max_state_bytes so far that etcd's store loses the eighth that it keeps for deletions. A
+// deletion takes room until it is compacted, so such a store might never shrink again. Other applications can always
+// delete.
+func (m *members) checkRoom(next *config.Config) error {
+	if m.Config.StateMachine != "etcd" || next.MaxStateBytes >= m.Config.MaxStateBytes {
+		return nil
+	}
+
+	used, known := quorum.NewVoters(m.Voters...).Reached(func(i int) (uint64, bool) {
+		usage := m.status[i].Claim.GetStateUsage()
+		return usage.GetUsed(), usage != nil
+	})
+	switch {
+	case !known:
+		return notYetError{errors.New("max_state_bytes cannot be lowered until the replicas report the size of the store")}
+	case used > uint64(next.MaxStateBytes/8*7):
+		return &RejectedError{fmt.Sprintf("the store has %d bytes, which is more than 7/8 of a max_state_bytes of %d, so "+
+			"it might refuse even deletions and keep the keys of expired leases: choose a higher limit, or delete keys "+
+			"and compact first", used, next.MaxStateBytes)}
+	}
+	return nil
 }
 
 // checkSupport refuses a change that some voters could not execute. With force, the support of a quorum is enough.

@@ -182,6 +182,9 @@ func planEdit(ctx context.Context, view *clusterview.View, names namesSource, ed
 			return nil, err
 		}
 	}
+	if err := m.checkRoom(&next); err != nil {
+		return nil, err
+	}
 	if err := m.checkSupport(plan.After, force); err != nil {
 		return nil, err
 	}

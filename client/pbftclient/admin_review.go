@@ -250,6 +250,9 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 	if err != nil {
 		return nil, fmt.Errorf("this client does not understand proposal %s, and may need an upgrade: %w", id, err)
 	}
+	if err := a.checkRoom(next); err != nil { // The store may have grown since the proposal.
+		return nil, err
+	}
 	if err := a.checkSupport(founding.Final(next), force); err != nil {
 		return nil, err
 	}

@@ -137,3 +137,19 @@ func TestAJointImportRequiresNewPasswords(t *testing.T) {
 		t.Errorf("the finished file does not require passwords; the error is %v", err)
 	}
 }
+
+func TestAJointImportNeverDropsTheFoundersSpaces(t *testing.T) {
+	t.Chdir(t.TempDir())
+	runs(t, exitOK, "", "init", ".", "--app", "etcd", "--hosts", "127.0.0.1:1000")
+	founded, err := os.ReadFile(defaultConfig)
+	if err != nil {
+		t.Fatal(err)
+	}
+	snapshot := snapshotWithUsers(t)
+
+	writeText(t, defaultConfig, string(founded)+"own_spaces: 1 MiB\n")
+	runs(t, exitUsage, "--set own_spaces=off", "import", snapshot, "-i=0")
+
+	writeText(t, defaultConfig, string(founded))
+	runs(t, exitOK, "every organisation can change every key", "import", snapshot, "-i=0")
+}

@@ -38,6 +38,11 @@ func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, epoch uint64,
 		return fmt.Errorf("the cluster in %s has run before or is beyond epoch 0, so an import could replace its data: "+
 			"found a new cluster, or name a new directory after the snapshot", r.config)
 	}
+	if own.OwnSpaces > 0 { // The founders have been told that only they can write their keys.
+		return cli.BadConfig(fmt.Errorf("%s gives each organisation a space, but an imported store begins without any, so "+
+			`that every organisation can change every key: to agree to that, all run "%s assemble" again with `+
+			"--set own_spaces=off, and add spaces after the import (see docs/spaces.md)", r.config, r.names.Self))
+	}
 	if err := founding.CheckChoices(own); err != nil {
 		return cli.BadConfig(err)
 	}
@@ -71,6 +76,8 @@ func (r *recovery) voteForImport(in *openBackup) (err error) {
 	if err := r.checkFirst(b, state); err != nil {
 		return err
 	}
+	r.warnAll([]string{"an imported store has no spaces, so every organisation can change every key until you add some; " +
+		"see docs/spaces.md#add-spaces-to-a-store-that-is-in-use"})
 	r.command = "import " + escape.ShellWord(in.name)
 	if err := r.vote(b, state, nil, "import SNAPSHOT"); err != nil {
 		return err

@@ -190,7 +190,7 @@ func TestOrganisationsImportWithTheirOwnKeys(t *testing.T) {
 		descriptions = s.appendTo("all.txt", o.run("pbftd describe", host(i), "--name", name))
 	}
 	for _, o := range sites {
-		o.run("pbftd assemble --set state_machine=etcd", descriptions)
+		o.run("pbftd assemble --set state_machine=etcd --set own_spaces=off", descriptions)
 	}
 	for _, o := range sites[1:] {
 		votes = s.appendTo("all.vote", o.run("pbftd import", file))
