@@ -19,12 +19,11 @@ import (
 const dumpHelp = `dump prints, in order, every executed request that f+1 replicas still hold and agree
 on. The format is that of the original server: [[[client, number], "data"], …].
 Client ids that are not numbers are printed as strings, and data that is not UTF-8
-as {"base64": "…"}. Missing batches, and replicas that contradict the others, are
-reported on standard error.
+as {"base64": "…"}. Replicas that contradict the others are reported on standard error.
 
-The command fails unless a quorum confirms where the history ends, although it still
-prints the part that f+1 replicas confirm. To read what is left at one replica, trust
-it with --replica. Its output is then unchecked.
+The command fails if batches are missing, or if no quorum confirms where the history
+ends, although it still prints the part that f+1 replicas confirm. To read what is left
+at one replica, trust it with --replica. Its output is then unchecked.
 
 With --json, --follow, --events or --from, it prints one JSON object per line instead.
 These lines include the results, and show only what f+1 replicas confirm. To resume,
@@ -32,8 +31,8 @@ pass the last line's "resume" to --from, which fails if a restore or a seal has 
 dropped that line's batch. A plain position such as 12.3 is refused once a restore or
 a seal may have used it again. docs/feeds.md describes the format.
 
-Exit codes: 0 done; 1 too few replicas confirm the history, or --from belongs to
-another history.`
+Exit codes: 0 done; 1 the array lacks batches, too few replicas confirm the history,
+or --from belongs to another history.`
 
 func (p *program) dumpCommand() *cobra.Command {
 	var f dumpFlags
@@ -90,6 +89,7 @@ type dumper struct {
 	out   *bufio.Writer
 	line  []byte
 	begun bool // begun is set once the opening bracket has been written.
+	gaps  bool // gaps is set once batches have been left out.
 }
 
 // printHistory prints the history that the given replicas vouch for.
@@ -118,6 +118,9 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters quorum.Vo
 		d.pointTo(report.Ahead)
 		return d.cutShort(&report)
 	}
+	if d.gaps { // The array cannot mark them, so a script would take it for the whole history.
+		return errors.New("the dump is incomplete; with --json, the output marks the gaps instead")
+	}
 	return nil
 }
 
@@ -145,6 +148,7 @@ func (d *dumper) printBatch(requests []*pbftv1.DumpEntry) error {
 }
 
 func (d *dumper) noteGap(gap clusterview.DumpGap) error {
+	d.gaps = true
 	d.pointTo(gap.Holders)
 	d.p.names.Notef(d.p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
 	return nil

@@ -83,6 +83,7 @@ func (h historian) until(from uint64, p *pbftv1.DumpResponse, err error) histori
 
 func TestADumpFillsOneReplicasGapsFromTheOthers(t *testing.T) {
 	t.Parallel()
+	const incomplete = "client: the dump is incomplete; with --json, the output marks the gaps instead\n"
 	gone, all := holds("").until(0, nil, errors.New("gone")), holds("abcdefgh")
 	for _, tt := range []struct {
 		name     string
@@ -130,12 +131,13 @@ func TestADumpFillsOneReplicasGapsFromTheOthers(t *testing.T) {
 			name:     "no replica has everything",
 			replicas: []historian{holds("  cd   hij"), holds("  cd   hij"), gone, holds("       hij")},
 			want:     "cdhij",
-			says:     "client: batches 1 to 2 are missing\nclient: batches 5 to 7 are missing\n",
+			says:     "client: batches 1 to 2 are missing\nclient: batches 5 to 7 are missing\n" + incomplete,
+			code:     exitFailed,
 		},
 		{
 			name:     "a liar fills a gap",
 			replicas: []historian{holds("XXXXefg"), holds("    efg"), holds("    efg"), holds("    efg")}, want: "efg",
-			says: "client: batches 1 to 4 are missing\n",
+			says: "client: batches 1 to 4 are missing\n" + incomplete, code: exitFailed,
 		},
 		{name: "a liar adds a batch", replicas: []historian{holds("abcX"), holds("abc"), holds("abc"), holds("abc")},
 			want: "abc"},
@@ -149,7 +151,9 @@ func TestADumpFillsOneReplicasGapsFromTheOthers(t *testing.T) {
 		{
 			name: "a single replica is asked", replicas: []historian{all, holds("  c   g "), all, all}, replica: "1", want: "cg",
 			says: "client: this is the claim of replica 1 alone; without --replica, f+1 replicas must agree\n" +
-				"client: batches 1 to 2 are missing\nclient: batches 4 to 6 are missing\nclient: batches 8 to 8 are missing\n",
+				"client: batches 1 to 2 are missing\nclient: batches 4 to 6 are missing\nclient: batches 8 to 8 are missing\n" +
+				incomplete,
+			code: exitFailed,
 		},
 		{name: "one replica fails midway", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all},
 			want: "abcdefgh"},

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -18,7 +19,12 @@ func (r *running) savedInPart(t *testing.T, reason string, flags ...string) stri
 	file := filepath.Join(t.TempDir(), "state.pbft")
 	out := r.want(t, exitFailed, append([]string{"backup", file}, flags...)...)
 	wantAll(t, out, "holds the whole state, but not all of the history", reason)
-	r.wants(t, exitOK, "is valid", "backup", "verify", file)
+	if sure(config.Load(r.file)).StateMachine == "log" {
+		r.wants(t, exitFailed, "lacks entries of the log", "backup", "verify", file)
+		wantAll(t, r.want(t, exitFailed, "backup", "verify", file, "--json"), `"valid":true`, `"history_error"`)
+	} else {
+		r.wants(t, exitOK, "is valid", "backup", "verify", file)
+	}
 	return file
 }
 

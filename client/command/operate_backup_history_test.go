@@ -73,7 +73,7 @@ func TestAnIncrementNeedsExactlyItsBases(t *testing.T) {
 		r.wants(t, exitFailed, "does not build on "+wed, "backup", "verify", tue, "--base", mon+","+wed)
 
 		bare, _, _ := r.saved(t, "--history=false")
-		wantAll(t, r.want(t, exitOK, "backup", "verify", bare), "in format 2", "none of the log's entries")
+		wantAll(t, r.want(t, exitFailed, "backup", "verify", bare), "in format 2", "none of the log's entries")
 		r.wants(t, exitUsage, "write --history=false", "backup", "--history", "false")
 		r.wants(t, exitFailed, "decompress it first", "backup", "verify", tempConfig(t, []byte("\x1f\x8b\x08")))
 		_, _, out := r.saved(t, "--since", bare)

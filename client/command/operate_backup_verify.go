@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -23,8 +24,9 @@ configuration. It prints what the backup holds, and which keys were trusted. It
 makes no connections and writes no files. If FILE is -, it reads standard input.
 If FILE is an increment, name all earlier backups of its series with --base.
 
-Exit codes: 0 the backup is valid; 1 it is damaged, or cannot be verified with the
-configuration; 2 the command line or the configuration is wrong.`,
+Exit codes: 0 the backup is valid; 1 it is damaged, cannot be verified with the
+configuration, or lacks entries of the log application; 2 the command line or the
+configuration is wrong.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			// Do not fall back to taking a backup named "verify": a script with an empty variable would then conclude that its
 			// backup is valid.
@@ -57,9 +59,20 @@ configuration; 2 the command line or the configuration is wrong.`,
 		}
 		defer p.warnOfBackup(info.Warnings)
 		text := fmt.Appendf(nil, "%s is valid: %s\n%s", name, info.Summary, info.Details)
-		return p.report(*asJSON, backupAsJSON(args[0], info), text)
+		out := backupAsJSON(args[0], info)
+		if lacksEntries(&out) {
+			err = fmt.Errorf("%s can be restored, but lacks entries of the log", name)
+			out.HistoryError = err.Error()
+		}
+		return cmp.Or(p.report(*asJSON, out, text), err)
 	}
 	return cmd
+}
+
+// lacksEntries reports whether a backup is of the log application, whose entries are only in the history, and lacks
+// batches.
+func lacksEntries(b *backupJSON) bool {
+	return b.Settings["state_machine"] == "log" && b.N > 0 && (b.History == nil || len(b.History.Missing) > 0)
 }
 
 // verifySeries verifies a backup and its bases.

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -42,12 +43,15 @@ func (p *program) dumpCommand() *cobra.Command {
 		Long: `dump prints all executed requests in the data directory of a stopped replica, in
 order and in the format that "` + p.names.Other + ` dump" uses for a running cluster:
 [[[client, number], "data"], …]. If any batches are missing, it lists them on standard
-error. It changes nothing.`,
+error, prints the rest, and exits with 1. It changes nothing.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			missing, err := offline.Dump(args[0], p.stdout)
 			for _, r := range missing {
 				fmt.Fprintf(p.stderr, "%s: batches %d to %d are missing\n", p.names.Short, r.First, r.Last)
+			}
+			if err == nil && len(missing) > 0 {
+				return errors.New("the dump is incomplete")
 			}
 			return err
 		},

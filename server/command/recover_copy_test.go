@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/internal/consensus"
+	"github.com/pbft-go/pbft/server/internal/offline"
 	"github.com/pbft-go/pbft/server/internal/storage"
 	"github.com/pbft-go/pbft/server/internal/storage/state"
 	"github.com/pbft-go/pbft/server/internal/testing/forge"
@@ -60,7 +61,12 @@ func (j *joint) staged(i int) string {
 // wantInHistory checks that a data directory has executed an operation, and is intact.
 func (j *joint) wantInHistory(dir, op string) {
 	j.t.Helper()
-	runs(j.t, exitOK, op, "dump", dir)
+	var history strings.Builder
+	_, err := offline.Dump(dir, &history) // The command would fail for the batches that a copy withholds.
+	j.ok(err)
+	if !strings.Contains(history.String(), op) {
+		j.t.Fatalf("the history in %s lacks %q: %s", dir, op, &history)
+	}
 	runs(j.t, exitOK, "", "check", dir)
 }
 
@@ -80,7 +86,7 @@ func TestACopyCannotRewriteTheLedger(t *testing.T) {
 		j.vote(3, "", "seal", rollBack)
 		for i := 1; i <= 2; i++ {
 			j.vote(i, altered, "seal", j.lend(0))
-			if history := runs(t, exitOK, "", "dump", j.staged(i)); strings.Contains(history, "put debt") {
+			if history := runs(t, exitFailed, "are missing", "dump", j.staged(i)); strings.Contains(history, "put debt") {
 				t.Fatalf("host %d has taken the entry from the copy: %s", i, history)
 			}
 		}

@@ -72,7 +72,7 @@ func TestDamagedHistoryCostsASealOnlyTheDamagedBatch(t *testing.T) {
 		j.lendToAll("which the copy has lost", at)
 		j.finishAll()
 		for i := range 4 {
-			history := runs(t, exitOK, "are missing", "dump", j.DataDir(i))
+			history := runs(t, exitFailed, "are missing", "dump", j.DataDir(i))
 			for _, op := range []string{"put colour green", "entry 0.2", "entry 0.4"} {
 				if !strings.Contains(history, op) {
 					t.Errorf("replica %d has lost %q", i, op)
