@@ -189,9 +189,9 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 	}
 
 	for _, a := range slices.Concat(f.api, f.ready) {
-		if f.isOpenSocket(a) && f.certificates.CAFile != "" {
-			log.Warn("as in etcd, the callers of a unix:// socket need no certificate; write unixs:// to require one",
-				"socket", a.Addr)
+		if f.isOpenSocket(a) && f.certificates.CAFile != "" && f.passwords.file == "" {
+			return cli.Misused(fmt.Errorf("the callers of unix://%s would need no certificate, despite --trusted-ca-file: "+
+				"write unixs:// to require one, or require passwords with --%s", a.Addr, UsersFlag))
 		}
 	}
 	return nil

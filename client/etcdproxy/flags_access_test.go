@@ -14,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/testing/testpki"
 )
 
 func TestEveryAddressOfAProxyMustBeProtected(t *testing.T) {
@@ -32,6 +33,24 @@ func TestEveryAddressOfAProxyMustBeProtected(t *testing.T) {
 		err := cmp.Or(fs.Parse(strings.Fields(line)), f.Check(slog.New(slog.DiscardHandler)))
 		if got, _ := errors.AsType[OpenError](err); got.Addr != open {
 			t.Errorf("%s: got %v, want the open address %q", line, err, open)
+		}
+	}
+}
+
+func TestASocketDoesNotBypassClientCertificates(t *testing.T) {
+	files := testpki.NewFiles(t)
+	line := "--cert-file " + files.Cert + " --key-file " + files.Key + " --trusted-ca-file " + files.CA +
+		" --listen-client-urls https://127.0.0.1:1,"
+	for sockets, refused := range map[string]bool{
+		"unix://s": true,
+		"unixs://s --listen-client-http-urls unix://t":     true,
+		"unixs://s --listen-ready-urls unixs://t,unix://u": true,
+		"unixs://s": false,
+		"unix:s":    false,
+	} {
+		_, err := parse(line + sockets)
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "unixs://") {
+			t.Errorf("%s: got the error %v, want a refusal: %t", sockets, err, refused)
 		}
 	}
 }
