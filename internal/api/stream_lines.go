@@ -83,6 +83,7 @@ func (f *followService) serveLines(out *lineWriter, r *http.Request, flow outflo
 		return
 	}
 
+	out.finite = flow.finite
 	if !flow.finite {
 		header := time.AfterFunc(headerDelay, func() { _ = out.write(nil) }) // A failure also ends the next write.
 		defer header.Stop()
@@ -101,6 +102,7 @@ func (f *followService) serveLines(out *lineWriter, r *http.Request, flow outflo
 type lineWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
+	finite  bool // finite is set if the caller expects the response to end.
 
 	turn         chan struct{} // turn acts as a mutex for w, begun and ended.
 	begun, ended bool
@@ -146,6 +148,12 @@ func (l *lineWriter) end(cause error) {
 		"error": {Code: rpccode.Code(failure.Code()).String(), Message: failure.Message()},
 	})
 	_ = l.flush(append(last, '\n'), lastLineTimeout) // The caller may have gone.
+
+	if l.finite {
+		// After a regular end, curl would report success. A past deadline breaks the response off, and unlike a panic, it
+		// lets the outer handlers finish.
+		_ = l.control.SetWriteDeadline(time.Unix(1, 0)) // This fails only if the connection is already closed.
+	}
 }
 
 func (l *lineWriter) flush(lines []byte, timeout time.Duration) error {
