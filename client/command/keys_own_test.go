@@ -155,6 +155,9 @@ func TestAnAdministratorLooksAfterItsOwnClients(t *testing.T) {
 		desk.wants(t, exitOK, "rights submit and 32 client ids", "grant", "erp@north", "--ids=32")
 		desk.wants(t, exitOK, "was created for the client", "grant", "web@north", "--key-file", r.newActor(t, "web").file)
 
+		north.wants(t, exitOK, `may have granted these clients, which keep their rights: "erp@north", "web@north"`,
+			"revoke", "desk@north", "--dry-run")
+
 		replaced := setAdmins(r.newActor(t, "admin"), south, east, west)
 		south.wants(t, exitOK, `they keep their rights: "desk@north", "erp@north", "web@north"`,
 			"member", "set", replaced, "--dry-run")

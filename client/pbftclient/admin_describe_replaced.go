@@ -14,10 +14,9 @@ import (
 const comparisonPrefix = "warning: compared with now, "
 
 // compareGrants returns warnings if g gives an existing name other rights or limits than it has now.
-func compareGrants(now GrantInfo, g *Grant) (lines []string) {
+func compareGrants(now GrantInfo, g *Grant, grants grantSource) (lines []string) {
 	if now.Rights&RightAdmin != 0 && g.Rights&RightAdmin == 0 {
-		lines = append(lines, "warning: any clients that "+quoteName(g.Name)+` has granted keep their rights; `+
-			`review them with "pbft grants"`)
+		lines = describeGranted(now, grants)
 	}
 
 	if now.Name == "" || g.Rights == 0 {
@@ -39,6 +38,25 @@ func compareGrants(now GrantInfo, g *Grant) (lines []string) {
 		parts = append(parts, fmt.Sprintf("may use %d client ids instead of %d", g.IDs, now.IDs))
 	}
 	return append(lines, comparison(quoteName(g.Name), parts)...)
+}
+
+// describeGranted returns a warning about the clients that outlast a help desk's admin right.
+func describeGranted(desk GrantInfo, grants grantSource) []string {
+	if all, err := grants(); err == nil {
+		// The desk of an organisation manages all its own names, and no grant records who has made it.
+		managed := func(g GrantInfo) bool {
+			isColleague := desk.Own && g.Own && g.Organisation == desk.Organisation
+			return g.Name != desk.Name && (g.Manager == desk.Name || isColleague)
+		}
+		what := "warning: " + quoteName(desk.Name) + " may have granted these clients, which keep their rights"
+		if lines := listClients(what, all, managed); lines != nil {
+			return lines
+		}
+	}
+
+	// While admin_quorum is 1, grants name no manager.
+	return []string{"warning: any clients that " + quoteName(desk.Name) + ` has granted keep their rights; ` +
+		`"pbft audit" shows who has granted what`}
 }
 
 // rightsBeyond returns those of the rights that others neither list nor imply.

@@ -111,10 +111,11 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string, b
 		if several && g.Rights != 0 && isAdmin(view) {
 			open, _ = adm.proposals(ctx, false) // If this fails, the other approvers still see the proposed spaces.
 		}
+		grants := grantsOf(ctx, view)
 		byVote := isAdmin(view) && caller != now.Organisation
 		plan.Changes = slices.Concat(describeGrant(&g, now, desks), describeOwner(&g, owner, now),
-			describeBar(&g, now, byVote), describeAccess(&g, spacesOf(ctx, view), grantsOf(ctx, view), open),
-			nameWarnings(&g, owner, owners), compareGrants(now, &g))
+			describeBar(&g, now, byVote), describeAccess(&g, spacesOf(ctx, view), grants, open),
+			nameWarnings(&g, owner, owners), compareGrants(now, &g, grants))
 		if !found.vouched && g.Rights != 0 {
 			plan.Changes = append(plan.Changes, fmt.Sprintf("warning: the rights %s and %d client ids %s",
 				g.Rights, g.IDs, unknownGrant))

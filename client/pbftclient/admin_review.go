@@ -166,7 +166,8 @@ func reviewGrant(r *Review, grants grantSource, version uint64) {
 	}
 
 	r.Changes = slices.Concat(describeGrant(r.Grant, now, deskOf(r.Organisation, r.Organisations, version)),
-		describeOwner(r.Grant, r.Organisation, now), describeBar(r.Grant, now, true), doubts, compareGrants(now, r.Grant))
+		describeOwner(r.Grant, r.Organisation, now), describeBar(r.Grant, now, true), doubts,
+		compareGrants(now, r.Grant, grants))
 }
 
 // A grantSource returns the cluster's grants, which it fetches when they are first needed.
