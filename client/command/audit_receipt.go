@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -91,8 +92,11 @@ func (c *cluster) checkUnfound(ctx context.Context, client string, number uint64
 	}
 
 	other := request.InCluster(c.name, client)
-	if c.key == nil || c.isAdmin() || request.NameOf(client) == c.name || request.CheckClient(other) != nil {
+	if c.key == nil || request.NameOf(client) == c.name {
 		return nil
+	}
+	if c.isAdmin() || request.CheckClient(other) != nil {
+		return c.checkGranted(ctx, client)
 	}
 
 	s, err := c.session(other)
@@ -102,11 +106,32 @@ func (c *cluster) checkUnfound(ctx context.Context, client string, number uint64
 	switch o, err := s.Outcome(ctx, number); {
 	case o.Executed, errors.Is(err, pbftclient.ErrExpired):
 		return cli.Misused(fmt.Errorf("client %w", request.OtherForm(client, other, number)))
-	case errors.As(err, new(*pbftclient.RefusedError)): // This key cannot have written under that id.
-		return nil
+	case err == nil, errors.As(err, new(*pbftclient.RefusedError)): // This key has not written under that id.
+		return c.checkGranted(ctx, client)
 	default:
 		return err
 	}
+}
+
+// checkGranted returns an error if the name in a client id has never been granted. Such an id can have written only
+// through a proxy, under the name of that proxy.
+func (c *cluster) checkGranted(ctx context.Context, client string) error {
+	name := request.NameOf(client)
+	if name == request.AdminClient {
+		return nil
+	}
+	admin, err := c.admin()
+	if err != nil {
+		return err
+	}
+
+	// Not every key may list the grants, and the replicas' answer about this id is true in any case.
+	grants, err := admin.Grants(ctx)
+	if err == nil && !slices.ContainsFunc(grants, func(g pbftclient.GrantInfo) bool { return g.Name == name }) {
+		return cli.Misused(fmt.Errorf("no client has the name %q; if the id was used at a proxy, write NAME/%s, with "+
+			"the name of that proxy", name, client))
+	}
+	return nil
 }
 
 // parseRequestID parses the arguments that requestIDArgs has accepted.

@@ -68,6 +68,22 @@ func TestAWriteCanBeLookedUpByTheIDInAProxysResponse(t *testing.T) {
 	})
 }
 
+func TestAnAuditorIsNotToldThatTheWriteOfAProxysCallerWasNotExecuted(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		web, auditor := r.keyWith(t, "web", "submit"), r.keyWith(t, "auditor", "read")
+		r.want(t, exitOK, web, "submit", "--client", "web/billing", "--number", "1", "pay")
+
+		for _, command := range []string{"outcome", "receipt"} {
+			r.wants(t, exitUsage, "NAME/billing", command, "billing", "1")
+			r.wants(t, exitUsage, "NAME/billing", auditor, command, "billing", "1")
+			r.want(t, exitNotExecuted, auditor, command, "web/billing", "2")
+			r.want(t, exitNotExecuted, command, request.AdminID(request.Key{}), "1")
+		}
+	})
+}
+
 func TestTheOutcomeForAForgottenClientIsUnknown(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
