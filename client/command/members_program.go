@@ -39,7 +39,8 @@ it reads standard input. It needs an administrator's key.
 
 If the program has a function upgrade, the replicas first try that on their current
 state, and undo its changes. If it fails, nothing is proposed. --dry-run does the same,
-and shows the difference from the active program.
+and shows the difference from the active program. Nor is a new file proposed if its
+upgrade is the same as the active program's, because that would convert the data twice.
 
 Once admin_quorum administrators have approved, the replicas run upgrade again, and keep
 its changes. If it fails then, the old program and its data stay. The command that gives
@@ -49,15 +50,16 @@ Without --language, a file that has been active before keeps its version of the
 language, and any other file gets the cluster's app_version.
 
 Exit codes: 0 the program is active; 2 FILE is not a valid program; 4 the outcome is
-unknown; 8 the cluster refuses the program or runs it already, or its upgrade fails;
-10 the proposal, whose id is printed, is waiting for other administrators.`,
+unknown; 8 the cluster refuses the program or runs it already, or its upgrade fails or
+is repeated; 10 the proposal, whose id is printed, is waiting for other administrators.`,
 		Args: cli.Args(1, 1, "the file of a program"),
 	}
 
 	o := defineChange(cmd).withReason(cmd)
 	language := cli.LanguageFlag(cmd)
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait for the other approvals, and for the outcome")
-	cmd.Flags().BoolVar(&o.force, "force", false, "propose the program even if its upgrade fails now, or cannot be tried")
+	cmd.Flags().BoolVar(&o.force, "force", false,
+		"propose the program even if its upgrade fails now, cannot be tried, or has run already")
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		return refusedIfDenied(p.proposeProgram(ctx, c, args[0], language(), o))
 	})

@@ -115,3 +115,36 @@ func TestOnlyAnAdministratorCanHaveAnUpgradeTried(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUpgradeThatWasLeftInAProgramDoesNotRunAgain(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const first = shelfProgram + "def upgrade():\n    pbft.put('runs', pbft.get('runs', '') + 'x')\n"
+		const reason = "the function upgrade is the same as in the active program"
+		r := startSigned(t, "state_machine: program", "rules_version: 9", "app_version: 2")
+		r.deploy(t, first)
+
+		for _, source := range []string{
+			first + "LIMIT = 5\n",
+			shelfProgram + "\ndef upgrade():  # once\n\n  pbft.put(\"runs\",\n    pbft.get('runs', '') + 'x')\n",
+		} {
+			r.wants(t, exitApplication, reason, "program", "propose", sourceFile(t, source))
+			client := r.AdminClient()
+			_, err := client.Apply(t.Context(), sure(client.PlanProgram(t.Context(), source)))
+			if !errors.As(err, new(*pbftclient.RejectedError)) {
+				t.Errorf("the plan gave %v, want a rejection", err)
+			}
+		}
+		if runs := r.want(t, exitOK, "get", "runs"); runs != "x" {
+			t.Errorf("the upgrade has left %q, want one run", runs)
+		}
+
+		r.wants(t, exitOK, "became active", "program", "propose", sourceFile(t, first+"\n"), "--force")
+		r.wants(t, exitOK, "became active", "program", "propose", sourceFile(t, first)) // a rollback
+		r.wants(t, exitOK, "became active", "program", "propose", sourceFile(t, first), "--language", "1")
+		r.deploy(t, strings.Replace(first, "'x'", "'y'", 1))
+		if runs := r.want(t, exitOK, "get", "runs"); runs != "xxxxy" {
+			t.Errorf("the upgrades have left %q, want xxxxy", runs)
+		}
+	})
+}

@@ -114,6 +114,9 @@ func (adm *admin) planProgram(ctx context.Context, source string, language *uint
 		changes := append(deployment.describe(), deployment.warnings()...)
 		p := &Plan{Changes: changes, Program: deployment, Replica: -1, op: op.AppendOp(nil)}
 		p.tryUpgrade(ctx, view)
+		if err := adm.refuseRepeatedUpgrade(ctx, p, &history); err != nil {
+			return nil, err
+		}
 		return p, nil
 	}
 	return patiently(ctx, func() (*Plan, error) { return withPrograms(ctx, adm.cluster, plan) })

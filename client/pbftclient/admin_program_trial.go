@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/client/internal/clusterview"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/program"
@@ -50,9 +51,10 @@ type trial struct {
 	failure string
 }
 
-// Force lets a plan from [Client.PlanProgram] be applied although its program has failed the trial, or could not be
-// tried. Use it if the upgrade depends on something that will have changed by the last approval. The reason becomes a
-// warning in Changes. Force does nothing to other plans.
+// Force lets a plan from [Client.PlanProgram] be applied although its program has failed the trial, could not be
+// tried, or repeats the active program's upgrade. Use it if the upgrade depends on something that will have changed by
+// the last approval, or is safe to run again. The reason becomes a warning in Changes. Force does nothing to other
+// plans.
 func (p *Plan) Force() {
 	if failed, ok := errors.AsType[failedTrial](p.refusal); ok {
 		p.Changes = append(p.Changes, "warning: "+failed.finding)
@@ -96,6 +98,37 @@ func (p *Plan) tryUpgrade(ctx context.Context, view *clusterview.View) {
 	case agreed.verdict == upgradeUntried:
 		p.Changes = append(p.Changes, "warning: "+findingTooOld)
 	}
+}
+
+// refuseRepeatedUpgrade gives the plan for a new file a refusal if that file still has the active program's upgrade.
+// The trial cannot notice that a conversion is applied twice.
+func (adm *admin) refuseRepeatedUpgrade(ctx context.Context, p *Plan, history *deployment.History) error {
+	d := p.Program
+	if d.Replaces == "" || program.LacksUpgrade(d.Source, d.Language) {
+		return nil
+	}
+
+	// A rollback and a change of the language deploy an old file on purpose.
+	if _, known := history.LanguageOf(d.SHA256); known {
+		p.Changes = append(p.Changes, "warning: this file has been active before, and its function upgrade will run again")
+		return nil
+	}
+
+	active, err := adm.programSource(ctx, d.Replaces)
+	if err != nil {
+		return err
+	}
+
+	const finding = "the function upgrade is the same as in the active program, and would convert the data again"
+	switch {
+	case !program.SameUpgrade(d.Source, d.Language, active, history.Active().Language):
+	case p.refusal != nil: // Whoever overrides that refusal must learn of this one too.
+		p.Changes = append(p.Changes, "warning: "+finding)
+	default:
+		reason := "nothing was proposed, because " + finding + "; remove it, or use --force if it is safe to repeat"
+		p.refusal = failedTrial{error: &RejectedError{Reason: reason}, finding: finding}
+	}
+	return nil
 }
 
 // warnOfUpgrade adds a warning to the approval of a program, unless f+1 replicas say that it would become active now.

@@ -15,7 +15,10 @@ import "context"
 // source does not compile, [Client.Apply] and [Client.DryRun] refuse the plan with a [*RejectedError], unless you call
 // [Plan.Force]. If too few replicas are new enough for such a trial, [Plan.Changes] has a warning.
 //
-// It also has one if the indentation is ambiguous, and the other administrators' clients then refuse to approve.
+// They also refuse a new source whose upgrade is the same as the active program's, unless you call [Plan.Force].
+//
+// [Plan.Changes] has a warning if the indentation is ambiguous, and the other administrators' clients then refuse to
+// approve.
 func (c *Client) PlanProgram(ctx context.Context, source string) (*Plan, error) {
 	return c.admin.planProgram(ctx, source, nil)
 }

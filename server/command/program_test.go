@@ -239,4 +239,13 @@ func TestAnUpgradeIsRehearsedOnABackup(t *testing.T) {
 	runs(t, exitFailed, "not be activated: ERROR not yet", "program", "run", "bad.star", "steps", "--state", "backup")
 	runs(t, exitOK, "nothing to migrate", "program", "run", "echo.star", os.DevNull, "--state", "backup")
 	runs(t, exitUsage, "not a backup", "program", "run", "next.star", "steps", "--state", "steps")
+
+	// A timer that fails counts without any expectation, even if it is due before the first step.
+	writeText(t, "wait", "bert: fail\nwait 2h")
+	const faulty = "def apply(op): pass\ndef timer(key): fail('broken')\n"
+	writeText(t, "later.star", faulty)
+	writeText(t, "now.star", faulty+"def upgrade(): pbft.set_timer('y', 0)")
+	runs(t, exitOK, "reminder x", "program", "run", "next.star", "wait", "--state", "backup")
+	runs(t, exitFailed, "got  ! program/fault x", "program", "run", "later.star", "wait", "--state", "backup")
+	runs(t, exitFailed, "got  ! program/fault y", "program", "run", "now.star", os.DevNull, "--state", "backup")
 }

@@ -72,8 +72,8 @@ too, so you can save it as a test. Nothing else is written.
 Without --language, FILE runs in the newest language or, with --state, in the one that
 it would get in the backup's cluster.
 
-Exit codes: 0 all went as expected; 1 an expectation was not met, or a migration
-failed; 2 a file or the command line is invalid.`,
+Exit codes: 0 all went as expected; 1 an expectation was not met, a migration failed
+or, with --state, a timer failed; 2 a file or the command line is invalid.`,
 		Args: cli.Args(1, 2, "a program and at most one transcript"),
 	}
 
@@ -95,7 +95,7 @@ func (p *program) runProgram(file, steps, backup string, chosen *uint64) error {
 		return cli.BadConfig(err)
 	}
 
-	player := sandbox.Player{Out: p.stdout, Dir: filepath.Dir(steps)}
+	player := sandbox.Player{Out: p.stdout, Dir: filepath.Dir(steps), Rehearsal: backup != ""}
 	in := p.stdin
 	if steps == "-" {
 		steps = "standard input"

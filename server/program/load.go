@@ -157,6 +157,21 @@ func LacksUpgrade(source string, language uint64) bool {
 	return err == nil && p.Function(string(Upgrade)) == nil
 }
 
+// SameUpgrade reports whether two valid programs have the same function upgrade, apart from comments and layout. It
+// does not compare the functions that upgrade calls.
+func SameUpgrade(source string, language uint64, other string, otherLanguage uint64) bool {
+	outline := upgradeOutline(source, language)
+	return outline != "" && outline == upgradeOutline(other, otherLanguage)
+}
+
+func upgradeOutline(source string, language uint64) string {
+	p, err := load(source, language, nil)
+	if err != nil || p.Function(string(Upgrade)) == nil {
+		return ""
+	}
+	return script.Outline(source, p.Function(string(Upgrade)).Line())
+}
+
 // active returns the active program, or nil if there is none.
 //
 // The cache cannot make replicas differ. It is checked against the state on every use, and filling it neither costs a

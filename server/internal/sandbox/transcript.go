@@ -55,6 +55,8 @@ type Player struct {
 	Dir     string // Dir is the directory to which the transcript's file names are relative.
 	// Interactive makes the player prompt for each line, and carry on after one that it does not understand.
 	Interactive bool
+	// Rehearsal makes a timer that fails count even without expectations, because a deployment depends on the verdict.
+	Rehearsal bool
 
 	program  string // the file of the active program
 	language uint64 // its language
@@ -119,7 +121,7 @@ func (p *Player) Play(in io.Reader) (Verdict, error) {
 	}
 
 	p.endStep()
-	p.verdict.finish()
+	p.verdict.finish(p.Rehearsal)
 	return p.verdict, lines.Err()
 }
 

@@ -72,6 +72,15 @@ func (p *Player) showCall(call Call, file string) {
 		p.step.failed[outcome] = true
 		p.step.undeployed = p.step.undeployed || call.Function == program.Upgrade
 	}
+
+	// The timers that are due at once fire before the first step, which therefore cannot answer for them.
+	if p.step == nil && p.Rehearsal && call.Failed && outcome == eventMark {
+		d := Difference{Step: "upgrade " + escape.Printable(file), Want: []string{}, ofEvents: true}
+		for _, event := range call.Events {
+			d.Got = append(d.Got, marked(eventMark, event.Topic+" "+event.Data))
+		}
+		p.verdict.Differences = append(p.verdict.Differences, d)
+	}
 }
 
 // record prints an event or a line of a result, and keeps it for comparison. Without a step, it prints a comment.

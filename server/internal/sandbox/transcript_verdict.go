@@ -42,6 +42,7 @@ type Difference struct {
 	Got  []string `json:"got"`
 
 	undeployed bool
+	ofEvents   bool
 }
 
 func (v *Verdict) judge(s *step) {
@@ -71,15 +72,18 @@ func (v *Verdict) judge(s *step) {
 			Want:       append([]string{}, want...),
 			Got:        got,
 			undeployed: s.undeployed,
+			ofEvents:   mark == eventMark,
 		})
 	}
 }
 
 // finish forgives the failed calls of a transcript without any expectations, whose author is only trying things out. A
-// failed upgrade always counts, because scripts rehearse upgrades.
-func (v *Verdict) finish() {
+// failed upgrade always counts, because scripts rehearse upgrades. So does a failed timer in a rehearsal.
+func (v *Verdict) finish(rehearsal bool) {
 	if v.Checked == 0 {
-		v.Differences = slices.DeleteFunc(v.Differences, func(d Difference) bool { return !d.undeployed })
+		v.Differences = slices.DeleteFunc(v.Differences, func(d Difference) bool {
+			return !d.undeployed && (!rehearsal || !d.ofEvents)
+		})
 	}
 }
 
