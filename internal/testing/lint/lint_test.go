@@ -48,7 +48,6 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 var foreign = map[string]string{
 	"admin.pem":              "a file that pbftd init creates",
 	"cluster.crt":            "a file that pbftd init creates",
-	"latest.description":     "a file that pbftd describe creates",
 	"replica.pem":            "a file that pbftd describe creates",
 	"run.log":                "a file that the lifecycle test writes",
 	"Mutex.IsOwner":          "a method in etcd's client",
@@ -83,9 +82,9 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	internals, _ := filepath.Glob("docs/internals/*.md")
+	nested, _ := filepath.Glob("docs/*/*.md")
 	all := ""
-	for _, file := range append(append(files, internals...), "README.md") {
+	for _, file := range append(append(files, nested...), "README.md") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Error(err)

@@ -12,7 +12,7 @@ import (
 )
 
 // In these tests, a lying primary adapts to the rules by which the backups judge it. They enforce the table about such
-// liars in performance.md. Run them with -v to see its figures.
+// liars in flow-control.md. Run them with -v to see its figures.
 
 // A hoarding says which requests of client 0 a lying primary holds back, and when it releases them.
 type hoarding struct {

@@ -8,7 +8,7 @@ import (
 )
 
 // These tests run the deployment that the manual teaches, in which callers share a proxy, and proxies share a name
-// (flow-control.md section 8.4). Run them with -v to see the figures in performance.md.
+// (flow-control.md section 8.4). Run them with -v to see the figures in flow-control.md.
 
 // proxying returns a proxy whose callers make the given number of small writes per second.
 func proxying(perSecond int64) ClientPlan {

@@ -10,7 +10,7 @@ import (
 )
 
 // These tests concern the check of a busy primary's turns (flow-control.md section 8.3). Client 0 makes small writes,
-// and the others flood the cluster. Run the tests with -v to see the figures in performance.md.
+// and the others flood the cluster. Run the tests with -v to see the figures in flow-control.md.
 
 // silenceTurns has client 0 make one large write at the given time. For the next 8 s, the check of the turns cannot
 // then hide a fault in the rest of the pace check.
