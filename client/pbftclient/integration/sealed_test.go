@@ -123,8 +123,11 @@ func (x *sealTrial) seal(replay bool) {
 	x.app.corrected.Store(true)
 
 	var votes []string
+	now := time.Now()
 	for i := range next.Nodes {
-		o := replica.SealOptions{Dir: c.DataDir(i), Config: &next, Index: i, StateMachine: x.app, Replay: replay}
+		o := replica.SealOptions{
+			Dir: c.DataDir(i), Config: &next, Index: i, StateMachine: x.app, Replay: replay, Rollback: now,
+		}
 		if !replay {
 			check(x.t, os.RemoveAll(filepath.Join(o.Dir, "log", "effects")))
 		}
