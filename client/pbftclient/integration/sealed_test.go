@@ -83,13 +83,18 @@ func (x *sealTrial) context() context.Context {
 // write writes a key, and returns the resume of its entry in the log.
 func (x *sealTrial) write(key string) (resume string) {
 	x.t.Helper()
-	result, err := x.client.Submit(x.context(), []byte(key))
+	_, err := x.client.Submit(x.context(), []byte(key))
 	check(x.t, err)
 	x.written = append(x.written, key)
 
-	entry, err := x.entryAfter(fmt.Sprint(result.N))
-	check(x.t, err)
-	return entry.Resume
+	// After a rollback, the number of the batch would be refused as a position.
+	for entry, err := range x.client.ResumeLog(x.context(), "") {
+		check(x.t, err)
+		if resume = entry.Resume; string(entry.Op) == key {
+			break
+		}
+	}
+	return resume
 }
 
 // reachCheckpoint writes until a batch ends with a checkpoint, and returns the resume of that batch's entry.
