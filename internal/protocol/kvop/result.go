@@ -119,33 +119,37 @@ func appendField(b []byte, name string, data []byte) []byte {
 
 // appendData appends a key or a value: as a string if it is text, and otherwise in base64.
 func appendData(b, data []byte) []byte {
-	if !utf8.Valid(data) || slices.ContainsFunc(data, isBinary) {
-		b = append(b, `{"base64":"`...)
-		b = base64.StdEncoding.AppendEncode(b, data)
-		return append(b, `"}`...)
+	if !utf8.Valid(data) {
+		return appendBase64(b, data)
 	}
 
-	b = append(b, '"')
-	for _, c := range data {
-		switch c {
-		case '"', '\\':
-			b = append(b, '\\', c)
-		case '\n':
-			b = append(b, `\n`...)
-		case '\r':
-			b = append(b, `\r`...)
-		case '\t':
-			b = append(b, `\t`...)
-		default:
-			b = append(b, c)
+	// Copying the runs between escapes is several times as fast as appending each byte.
+	text := append(slices.Grow(b, len(data)+len(`""]}`)), '"')
+	copied := 0
+	for i, c := range data {
+		if c >= ' ' && c != '"' && c != '\\' {
+			continue
 		}
+
+		// Text contains no other control characters. As a string, a value full of them would grow sixfold.
+		escape := escapes[c]
+		if escape == 0 {
+			return appendBase64(b, data)
+		}
+		text = append(append(text, data[copied:i]...), '\\', escape)
+		copied = i + 1
 	}
-	return append(b, '"')
+	return append(append(text, data[copied:]...), '"')
 }
 
-// isBinary reports whether c is a control character that text does not contain. As a string, a value full of these
-// would grow sixfold.
-func isBinary(c byte) bool { return c < ' ' && c != '\n' && c != '\r' && c != '\t' }
+// escapes holds what follows the backslash for each byte that a string escapes.
+var escapes = [256]byte{'"': '"', '\\': '\\', '\n': 'n', '\r': 'r', '\t': 't'}
+
+func appendBase64(b, data []byte) []byte {
+	b = append(b, `{"base64":"`...)
+	b = base64.StdEncoding.AppendEncode(b, data)
+	return append(b, `"}`...)
+}
 
 // A Result is a result as a client decodes it with encoding/json.
 type Result struct {
