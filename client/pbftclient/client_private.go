@@ -70,6 +70,8 @@ func (p privateClient) Rules() (version, epoch uint64) {
 
 func (p privateClient) Locking() privateapi.Locking { return privateSession{p.c.first}.Locking() }
 
+func (p privateClient) PrepareToWrite() { p.c.writer().prepare() }
+
 func (p privateClient) Application(ctx context.Context) (string, error) { return p.c.application(ctx) }
 
 func (p privateClient) KnownApplication() string {
@@ -88,6 +90,8 @@ func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, o
 type privateSession struct{ s *Session }
 
 func (p privateSession) Client() privateapi.Client { return privateClient{p.s.c} }
+
+func (p privateSession) PrepareToWrite() { p.s.prepare() }
 
 func (p privateSession) Locking() privateapi.Locking {
 	c := p.s.c

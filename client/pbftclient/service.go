@@ -46,6 +46,8 @@ func Open(configFile, keyFile string) (*Client, error) {
 // A writer chooses the client ids and the numbers of new requests. A Session keeps to its own id, and a service does
 // not.
 type writer interface {
+	// prepare begins whatever the first request would have to wait for.
+	prepare()
 	// submit is Submit, but does not check the result.
 	submit(ctx context.Context, op []byte) (Result, error)
 	// attemptKeyed sends a new request with an idempotency key. It calls dated once it has done all other waiting.
@@ -60,6 +62,15 @@ func (c *Client) writer() writer {
 		return c.service
 	}
 	return c.first
+}
+
+// prepare implements writer.
+func (v *service) prepare() {
+	v.c.mu.Lock()
+	defer v.c.mu.Unlock()
+	if v.current == nil && !v.c.closed {
+		v.beginSearch()
+	}
 }
 
 // submit implements writer.

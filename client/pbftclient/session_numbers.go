@@ -38,17 +38,27 @@ const (
 // begin waits until the session's first number has been chosen, or ctx ends. Choosing it involves the replicas,
 // because other programs may have used the client id before.
 func (s *Session) begin(ctx context.Context) {
+	s.beginChoosing()
+	select {
+	case <-s.first:
+	case <-ctx.Done():
+	}
+}
+
+// prepare implements writer.
+func (s *Session) prepare() {
+	if !s.drawn {
+		s.beginChoosing()
+	}
+}
+
+func (s *Session) beginChoosing() {
 	// The choice is made on its own goroutine, because it serves all callers, and must not end with this one's context.
 	s.begun.Do(func() {
 		if !s.c.spawn(s.takeOver) {
 			close(s.first)
 		}
 	})
-
-	select {
-	case <-s.first:
-	case <-ctx.Done():
-	}
 }
 
 // takeOver chooses the first number of a session. The number comes from the clock, unless another program has

@@ -135,8 +135,23 @@ func (s *Store) read(ctx context.Context, op []byte) (pbftclient.Result, error) 
 	return r, err
 }
 
+// prepareToWrite lets a new client find its first number while checkStore waits, which saves a round trip.
+func (s *Store) prepareToWrite() {
+	if client := ownClient(s.client); client == nil || client.KnownApplication() != "" {
+		return
+	}
+
+	switch c := s.client.(type) {
+	case private.Embedder[privateapi.Client]:
+		private.Of(c).PrepareToWrite()
+	case private.Embedder[privateapi.Session]:
+		private.Of(c).PrepareToWrite()
+	}
+}
+
 // write returns an error unless enough of the result is left to tell a success from a refusal.
 func (s *Store) write(ctx context.Context, op []byte) (r pbftclient.Result, err error) {
+	s.prepareToWrite()
 	if err := s.checkStore(ctx); err != nil {
 		return r, err
 	}

@@ -62,6 +62,9 @@ type Client interface {
 	// Locking returns that of the default session.
 	Locking() Locking
 
+	// PrepareToWrite begins to find a client id and a number for the first write, and returns at once.
+	PrepareToWrite()
+
 	// Application returns the name of the cluster's application. It asks at most once.
 	Application(ctx context.Context) (string, error)
 

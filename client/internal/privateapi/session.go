@@ -16,6 +16,9 @@ type Session interface {
 	// Locking returns what a lock needs from the session.
 	Locking() Locking
 
+	// PrepareToWrite begins to find the session's first number, and returns at once.
+	PrepareToWrite()
+
 	// SubmitShared is like Submit, but asks the replicas for a free number before each operation. It suits the commands,
 	// which share a client id, because it rarely closes the numbers that the others have in flight.
 	SubmitShared(ctx context.Context, op []byte) (Result, error)

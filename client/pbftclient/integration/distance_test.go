@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/pbftkv"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -58,6 +59,38 @@ func TestADistantClientKeepsAllStreamsAndSendsNothingTwice(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheStoresFirstPutTakesNoLongerThanAnyFirstWrite(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const d = 50 * time.Millisecond
+
+		// Each client has a cluster of its own, in which no other has used its ids.
+		open := func(service bool) *pbftclient.Client {
+			c := replicatest.StartSigned(t, 4, "state_machine: kv")
+			testport.Spread(t, c.Config.Nodes, d)
+			time.Sleep(5 * time.Second) // The replicas measure the distance.
+
+			o := pbftclient.FromConfig(c.Config)
+			o.Key, o.ClientID, o.Service = c.Admin, request.AdminClient, service
+			k, err := pbftclient.New(o)
+			check(t, err)
+			t.Cleanup(func() { _ = k.Close() })
+			return k
+		}
+
+		for _, service := range []bool{false, true} {
+			want := delaysOf(t, d, open(service).Submit, "put k v")
+			store := pbftkv.New(open(service))
+			put := func(ctx context.Context, value []byte) (pbftclient.Result, error) {
+				return pbftclient.Result{}, store.Put(ctx, "k", value)
+			}
+			if got := delaysOf(t, d, put, "v"); got > want+0.5 {
+				t.Errorf("with Service %t, the first Put took %.1f delays, but the first Submit only %.1f", service, got, want)
+			}
+		}
+	})
 }
 
 func TestReadsGoToTheNearestQuorum(t *testing.T) {
