@@ -57,7 +57,8 @@
 // selects columns, such as Python, and those for rounds, durations and tuning have no effect.
 //
 // The loads named "large" repeat some of these with eight values of 900 kB. Those named "command" start pbft or etcdctl
-// for each request. A backup has the state and the history, and is verified.
+// for each request. A backup has the state and the history, and is verified. etcd has neither receipts nor a call for
+// the history of a key, so it gets an ordinary put, and a watch from the first revision.
 //
 // To find out whether a change has helped, clone the commit before it, and name that with --against. The second system
 // then has that clone's replicas, proxies, commands and libraries, and the consortium and the failovers are left out.
