@@ -9,9 +9,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
-// liars returns the replicas that the diagnosis names as liars.
-func (s *snapshot) liars() quorum.Set { return s.Liars() }
-
 // updateLiars adds an entry for each replica that has just been named.
 func (j *journal) updateLiars(s *snapshot) {
 	for _, p := range s.Problems() {
@@ -19,7 +16,7 @@ func (j *journal) updateLiars(s *snapshot) {
 			j.add(entry{Time: s.at, Level: levelBad, Text: problemOf(p).Text, about: quorum.SetOf(p.Replica)})
 		}
 	}
-	j.caught = s.liars()
+	j.caught = s.Liars()
 }
 
 // An answer stands for the result of a request, in little space.

@@ -119,7 +119,7 @@ func summarise(s *snapshot) *overview {
 		return n, n != 0
 	}))
 
-	liars := s.liars()
+	liars := s.Liars()
 	owners := s.view.Found.Owners()
 	for _, r := range s.Replicas {
 		v := replicaView{Index: r.Index, Address: quote(r.Addr), Votes: s.Voters.Has(r.Index), State: s.State(&r)}

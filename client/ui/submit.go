@@ -54,7 +54,7 @@ func (s *Server) postSubmit(r *http.Request) (any, error) {
 	result, err := s.timed(ctx, operation, func(ctx context.Context, operation []byte) (pbftclient.Result, error) {
 		return s.submitShared(ctx, name, operation)
 	})
-	if err != nil && !errors.Is(err, pbftclient.ErrResultGone) {
+	if err != nil {
 		return nil, explainFailure(err, name != "")
 	}
 

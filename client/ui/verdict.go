@@ -55,9 +55,9 @@ func verdict(s *snapshot) problem {
 
 // demoVerdict is like verdict, but knows that the demo's liars take turns, so that the cluster tolerates all of them.
 func demoVerdict(s *snapshot) problem {
-	if s.liars().Len() < 2 || !s.VerdictNamesLiars() {
+	if s.Liars().Len() < 2 || !s.VerdictNamesLiars() {
 		return verdict(s)
 	}
-	text := subject(s.liars()) + " have been caught lying, one after the other. The others outvoted each of them."
+	text := subject(s.Liars()) + " have been caught lying, one after the other. The others outvoted each of them."
 	return problem{Level: levelWarning, Text: text}
 }

@@ -78,7 +78,7 @@ func findChange(s *snapshot, open bool) *change {
 	if !open && !c.isVouched() {
 		return nil
 	}
-	c.liars = s.liars()
+	c.liars = s.Liars()
 	c.findCarried(unfinished)
 	c.dropLateEvents()
 	return c
