@@ -2,9 +2,7 @@ package pbftclient
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
-	"math"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -12,7 +10,6 @@ import (
 
 	"github.com/pbft-go/pbft/client/internal/clusterview"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -107,10 +104,7 @@ func (c *Client) hasVerdict(ctx context.Context, view *clusterview.View) bool {
 // the epoch of the view, which counts like a round.
 func (c *Client) confirmThroughOne(ctx context.Context, view *clusterview.View) bool {
 	// Any right allows this question, and no write changes its answer.
-	q := &pbftv1.ProveRequest{
-		Subject: pbftv1.Subject_SUBJECT_NUMBERS, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
-	}
-	rand.Read(q.GetNonce())
+	q := newQuestion(pbftv1.Subject_SUBJECT_NUMBERS, nil)
 
 	asked := time.Now()
 	proof, err := c.fetchProof(ctx, view, request.NameOf(c.ID()), q, nil)
