@@ -3,6 +3,8 @@ package api
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"math"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -147,6 +149,13 @@ func (h Queries) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.Pr
 			"the operation has %d bytes, but the limit without ordering is %d: order it", len(in.GetOp()), message.MaxReadBytes)
 	}
 	return h.s.backend.Answer(ctx, in)
+}
+
+// FreshQuestion returns a question with a random nonce, for a server that needs no proofs of the epochs.
+func FreshQuestion(subject pbftv1.Subject, op []byte) *pbftv1.ProveRequest {
+	nonce := make([]byte, signedanswer.NonceSize)
+	rand.Read(nonce)
+	return &pbftv1.ProveRequest{Subject: subject, Op: op, Nonce: nonce, ProofsAfter: math.MaxUint64}
 }
 
 // ReceiptQuestion returns the question for the receipt of a request, on behalf of the caller that has sent in.

@@ -3,10 +3,8 @@ package api
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/base64"
 	"errors"
-	"math"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -99,11 +97,7 @@ func (c callersAsker) Ask(ctx context.Context, subject pbftv1.Subject, op []byte
 	mayBeUnknown := c.s.o.MayHaveOlderPeers != nil && c.s.o.MayHaveOlderPeers() && signedanswer.HasLimit(subject, op)
 
 	for pauses := mirror.Pauses(); ; {
-		q := &pbftv1.ProveRequest{
-			Subject: subject, Op: op, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
-		}
-		rand.Read(q.GetNonce())
-		out, err := c.s.backend.Answer(ctx, q)
+		out, err := c.s.backend.Answer(ctx, FreshQuestion(subject, op))
 
 		// Asking again would add to an overload, or hold up a stop.
 		hopeless := status.Code(err) == codes.ResourceExhausted || errors.Is(err, ErrStopping)

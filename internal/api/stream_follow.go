@@ -3,10 +3,8 @@ package api
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"iter"
-	"math"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -315,12 +313,7 @@ func (c clusterSource) Ask(ctx context.Context, subject pbftv1.Subject, op []byt
 func (c clusterSource) askOnce(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.ProveResponse, error) {
 	ctx, cancel := WithWait(ctx)
 	defer cancel()
-
-	q := &pbftv1.ProveRequest{
-		Subject: subject, Op: op, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
-	}
-	rand.Read(q.GetNonce())
-	return c.s.backend.AnswerForStream(ctx, q)
+	return c.s.backend.AnswerForStream(ctx, FreshQuestion(subject, op))
 }
 
 // Changes implements mirror.Source.

@@ -92,7 +92,7 @@ func (s *Server) historyRequest(ctx context.Context, key []byte, from string) (k
 	if err := signedanswer.CheckKey(key); err != nil {
 		return keyhistory.Request{}, Invalid("key", "%v", err)
 	}
-	if len(key) == 0 && s.backend.Application() == "kv" {
+	if len(key) == 0 && s.HostsKV() {
 		return keyhistory.Request{}, Invalid("key", "must not be empty, because kv has no such key")
 	}
 

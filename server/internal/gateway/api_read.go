@@ -2,9 +2,7 @@ package gateway
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
-	"math"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,7 +10,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/message"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -52,12 +49,7 @@ func (b behindPort) KnownToWrite(ctx context.Context, op []byte) bool {
 // readAsCaller has a quorum sign the result, since a replica cannot order on behalf of a client that has a key. Unlike
 // readQuorum, this tells the application who is reading, and copes with a value that keeps changing.
 func (s *Server) readAsCaller(ctx context.Context, op []byte) ([]byte, error) {
-	nonce := make([]byte, signedanswer.NonceSize)
-	_, _ = rand.Read(nonce) // Read never fails.
-
-	proof, err := s.port.Queries().Prove(ctx, &pbftv1.ProveRequest{
-		Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: nonce, ProofsAfter: math.MaxUint64,
-	})
+	proof, err := s.port.Queries().Prove(ctx, api.FreshQuestion(pbftv1.Subject_SUBJECT_READ, op))
 	return proof.GetAnswer().GetResult(), err
 }
 
@@ -120,7 +112,7 @@ func (s *Server) ordersReads() bool { return s.config().RulesVersion >= rules.Or
 // orderRead orders an operation as a read, if the rules and the application allow that.
 func (s *Server) orderRead(ctx context.Context, op []byte) ([]byte, error) {
 	epoch := s.backend.Info().Epoch
-	if s.config().RulesVersion < rules.OrderedReadsSince {
+	if !s.ordersReads() {
 		if (behindPort{s}).KnownToWrite(ctx, op) {
 			return nil, api.ErrNotARead
 		}

@@ -121,11 +121,8 @@ func (s *Server) operationOf(ctx context.Context, q *inquiry, used *verdict) ([]
 	if used.receipt != nil {
 		return used.receipt.GetOp(), nil
 	}
-	return s.operationIn(ctx, q, used.result.N)
-}
 
-// operationIn returns the operation that batch n has executed under the number of an inquiry.
-func (s *Server) operationIn(ctx context.Context, q *inquiry, n uint64) ([]byte, error) {
+	n := used.result.N
 	batch, err := s.backend.Log(ctx, n, 1)
 	if err != nil {
 		return nil, err
@@ -186,20 +183,15 @@ func (s *Server) closedOutcome(ctx context.Context, q *inquiry) (verdict, error)
 	}
 
 	// The signed outcome names only the session. The result is in the receipt.
-	if v.receipt, err = s.provenReceipt(ctx, q); err != nil {
+	proof, err := s.proveFact(ctx, api.ReceiptQuestion(nil, q.client, q.number))
+	if err != nil {
 		return verdict{}, err
 	}
+
+	v.receipt = proof.GetReceipt()
 	v.session = session
 	v.result = signedanswer.ResultIn(v.receipt)
 	return v, nil
-}
-
-// provenReceipt returns the receipt of the request that has used a number.
-func (s *Server) provenReceipt(ctx context.Context, q *inquiry) (*pbftv1.Receipt, error) {
-	proof, err := s.proveFact(ctx, &pbftv1.ProveRequest{
-		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(q.client), Number: q.number,
-	})
-	return proof.GetReceipt(), err
 }
 
 // proveFact asks a question whose answer never changes, so that any nonce will do.
