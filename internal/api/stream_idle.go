@@ -18,7 +18,7 @@ import (
 // of the other replicas, or a change of the members.
 const outagePatience = 10 * time.Second
 
-// An outflow is an endless response: a feed or a mirror.
+// An outflow is a streamed response: a feed, a mirror or the history of a key.
 type outflow struct {
 	right request.Rights // right holds the rights, any one of which the caller must keep.
 

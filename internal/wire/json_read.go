@@ -25,7 +25,7 @@ type jsonReader struct {
 	dec *json.Decoder
 
 	body   *Body
-	values int // values counts the values that have been read within that object.
+	values int // values counts the values that have been read within an object in the field "data".
 }
 
 func newJSONReader(src []byte) *jsonReader {

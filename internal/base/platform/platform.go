@@ -6,6 +6,8 @@
 //   - clutter.go recognises the files that a system leaves in any directory.
 //   - dumps_*.go forbid core dumps.
 //   - errno_*.go recognise a system's errors.
+//   - listener_*.go find out whether connections are waiting to be accepted.
+//   - terminal.go finds out whether this process has a terminal.
 //   - usage*.go measure this process.
 package platform
 

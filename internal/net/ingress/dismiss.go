@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
-// A Dismisser sends the callers of a proxy away while the proxy is cut off from the cluster.
+// This file sends the callers of a proxy away while the proxy is cut off from the cluster.
 //
 // A load balancer stops sending new connections to a proxy that is not ready, but leaves the open ones alone, and gRPC
 // clients keep a connection for as long as it works. Their leases would expire although another proxy could renew them.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// linesPerInterval is the number of lines that a Log may write at once, and then in each interval.
+// linesPerInterval is the number of lines that a RefusalLog may write at once, and then in each interval.
 const linesPerInterval = 10
 
 // A RefusalLog writes the warnings that callers can provoke. It writes about each topic at most once in an interval,
@@ -22,13 +22,13 @@ type RefusalLog struct {
 	recent   sync.Map // recent holds the topics that are waiting, or were logged less than an interval ago.
 }
 
-// NewRefusalLog returns a Log that writes to the given logger.
+// NewRefusalLog returns a RefusalLog that writes to the given logger.
 func NewRefusalLog(to *slog.Logger, interval time.Duration) *RefusalLog {
 	turns := rate.NewLimiter(rate.Every(interval/linesPerInterval), linesPerInterval)
 	return &RefusalLog{to: to, interval: interval, turns: turns}
 }
 
-// Warn logs a line, unless its topic has had one recently. The Log remembers the topic for that long, so callers must
+// Warn logs a line, unless its topic has had one recently. The log remembers the topic for that long, so callers must
 // not be able to invent topics: a granted name will do, but an address will not.
 func (l *RefusalLog) Warn(topic, message string, details ...any) {
 	if _, isRecent := l.recent.LoadOrStore(topic, true); isRecent {

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
-// A SilenceCheck recognises a connection that a firewall or a NAT has forgotten.
+// This file recognises a connection that a firewall or a NAT has forgotten.
 //
 // Such a connection stays open, but carries nothing. Silence alone does not show that, because the other end may be
 // starved, or the link congested, and dialling again would then only lose what is under way. A connection therefore

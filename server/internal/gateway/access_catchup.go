@@ -67,7 +67,6 @@ func (s *Server) recheckCaller(ctx context.Context, check func() error) error {
 // catchUp waits until the replica's record of rights is current. Set askPeers if the caller relies on this replica's
 // answer alone, because the messages about the latest batches may still be on their way here.
 func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
-
 	defer s.catchUps.waiting.Add(-1)
 	if s.catchUps.waiting.Add(1) > maxRechecks {
 		return api.Later(codes.Unavailable, time.Second,

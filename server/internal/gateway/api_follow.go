@@ -16,7 +16,6 @@ import (
 // follow passes the selected part of a feed to send. It refuses a dated cursor whose position may have been used
 // again.
 func (s *Server) follow(ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
-
 	// A replica that has yet to fetch the state knows of no rollback, so the first page is the time to look again.
 	unsure := from.IsDated()
 	if unsure {

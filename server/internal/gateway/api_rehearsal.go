@@ -110,7 +110,6 @@ func newTrialTurns() *cputime.Scheduler {
 // tryUpgrade adds the outcome of a program's upgrade to a response. The rehearsal must have accepted the proposal,
 // which shows that the caller is a listed administrator.
 func (r rehearsalService) tryUpgrade(ctx context.Context, p *request.Program, out *pbftv1.RehearseResponse) error {
-
 	ctx, cancel := api.WithWait(ctx)
 	defer cancel()
 	err := r.trials.Do(ctx, turnOwner(ctx, ""), func() (_ time.Duration, err error) {

@@ -17,7 +17,6 @@ import (
 
 // A Member is the part of a Backend that concerns its place in the cluster, and the cluster's records.
 type Member interface {
-
 	// Follow passes consecutive pages to send, starting at from, until send fails or ctx ends. It returns the cause.
 	Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error
 	// Linked returns an error until the replica has once been linked to every other voter, with all of them voting, and
