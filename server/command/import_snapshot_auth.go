@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A etcdUser is one of etcd's users.
+// An etcdUser is one of etcd's users.
 type etcdUser struct {
 	Name string
 	Hash string // Hash is the password's bcrypt hash. It is empty if the user was added without a password.
@@ -15,7 +15,7 @@ type etcdUser struct {
 }
 
 // etcdAuthentication reports whether the etcd of a snapshot required its callers to authenticate, and if so returns its
-// users in the order of their names. Read drops that protection, so its caller must replace it.
+// users in the order of their names. readEtcdSnapshot drops that protection, so its caller must replace it.
 func etcdAuthentication(path string) (enabled bool, users []etcdUser, err error) {
 	err = view(path, func(tx *bbolt.Tx) error {
 		enabled = hasAuthentication(tx)

@@ -38,9 +38,9 @@ const (
 // defaultApp is the application of a configuration that names none.
 const defaultApp = "log"
 
-// unchosenApp begins the warning for founders who may not know that they had a choice. The remedy completes it.
+// unchosenApp is the warning for a founder who may not know that there was a choice.
 const unchosenApp = "nobody has chosen an application, so the cluster gets \"" + defaultApp + "\" for good, which " +
-	"only appends operations to a list and has no reads; for a key-value store"
+	"only appends operations to a list and has no reads; for a key-value store, create a cluster with --app kv instead"
 
 // describeApp returns the line that tells founders which application their cluster runs.
 func describeApp(name string) string {
@@ -77,7 +77,7 @@ to other clients. The application that --app selects cannot be changed later.`,
 				return err
 			}
 			if app.Name == defaultApp && !cmd.Flags().Changed("app") {
-				p.names.Notef(p.stderr, "warning: %s, create a cluster with --app kv instead", unchosenApp)
+				p.names.Notef(p.stderr, "warning: %s", unchosenApp)
 			}
 			return nil
 		},

@@ -92,7 +92,6 @@ func (c *Cluster) established() bool { return c.vouched || len(c.chain) > 0 }
 
 // confirms reports whether a replica agrees with the party's keys and voters, and knows no later epoch.
 func (c *Cluster) confirms(r *report) bool {
-
 	return c.established() && r.present != nil && r.present.epoch <= c.Epoch() && r.present.sameMembers(c.anchor)
 }
 
@@ -154,7 +153,6 @@ func (s *search) objection(src *source) string {
 		return "it has not answered"
 	case len(src.Addrs) == 0:
 		return "the cluster has recorded no address for it"
-
 	case r.err != nil:
 		return Describe(r.err)
 	case !c.unnamed && r.id != c.anchor.Cluster:

@@ -26,8 +26,8 @@ func (f *finisher) runsBuiltin() bool {
 	return apps.IsBuiltin(f.o.StateMachine, f.old.Config.StateMachine)
 }
 
-// mayTrust reports whether the seal may take a copy's word for what it cannot verify. Without Live, the caller is older
-// than that choice, and makes it by asking for a rollback.
+// mayTrust reports whether the seal may take a copy's word for what it cannot verify. A caller without Live makes that
+// choice by asking for a rollback.
 func (f *finisher) mayTrust() bool { return !f.copied || f.o.Live == "" || f.o.AcceptLoss }
 
 // loadEffects gives the application those saved effects that may take the place of batches. saved is the last batch in
