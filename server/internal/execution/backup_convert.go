@@ -22,12 +22,11 @@ func (e *Engine) ConvertStore() (removed []string, err error) {
 			len(expiring), expiring[:min(len(expiring), maxNamedKeys)])
 	}
 
-	for i, space := range e.spaces() {
+	for _, space := range e.spaces() {
 		removed = append(removed, space.Prefix)
-		e.store.ForceMark(spaceKey(i), nil)
 	}
-	if changes, _ := e.pair(spacesKey); len(removed) > 0 {
-		e.setPair(spacesKey, changes+1, 0)
+	if len(removed) > 0 {
+		e.storeSpaces(nil, 0)
 	}
 	return removed, nil
 }

@@ -45,9 +45,6 @@ type RefillStore interface {
 	Add(*archive.Record)
 }
 
-// RefillPost sends a message to a replica.
-type RefillPost = func(to message.ReplicaID, m message.Message)
-
 const (
 	pollTicks   = 100  // how often the voters are asked what they hold, while anything is missing
 	forgetTicks = 1500 // how long their answers are believed
@@ -112,7 +109,7 @@ type peer struct {
 }
 
 // Tick advances the time. busy says whether the replica has executed requests since the last call.
-func (r *Refiller) Tick(now uint64, voters []int, busy bool, post RefillPost) {
+func (r *Refiller) Tick(now uint64, voters []int, busy bool, post Post) {
 	r.now = max(r.now, now)
 	r.busy = busy
 
@@ -183,7 +180,7 @@ func (r *Refiller) claimed(sought archive.Holdings, copies int) archive.Holdings
 func (r *Refiller) enough() int { return protocol.WeakQuorum(max(len(r.voters), 1)) }
 
 // poll asks the voters what they hold, if anything is missing, and ends the pauses that are over.
-func (r *Refiller) poll(post RefillPost) {
+func (r *Refiller) poll(post Post) {
 	if _, some := r.lacking(); !some {
 		return
 	}
@@ -218,7 +215,7 @@ func data(h archive.Holdings) archive.Ranges {
 }
 
 // Receive handles an answer from another replica, and ignores anything that was not asked for.
-func (r *Refiller) Receive(from int, answer *message.HistoryAnswer, now uint64, post RefillPost) {
+func (r *Refiller) Receive(from int, answer *message.HistoryAnswer, now uint64, post Post) {
 	r.now = max(r.now, now)
 	r.received += uint64(len(answer.Data))
 
@@ -252,7 +249,7 @@ func (r *Refiller) Receive(from int, answer *message.HistoryAnswer, now uint64, 
 }
 
 // fetch asks for the next page, if there is one and its time has come.
-func (r *Refiller) fetch(post RefillPost) {
+func (r *Refiller) fetch(post Post) {
 	yieldsToClients := r.busy && r.now < r.readyAt
 	if r.page != nil || r.Store.Full() || yieldsToClients {
 		return

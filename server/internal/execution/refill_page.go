@@ -44,7 +44,7 @@ type candidate struct {
 var everything = archive.Span(1, archive.MaxBatch)
 
 // ask asks the source for the next fragment of the page.
-func (g *page) ask(post RefillPost) {
+func (g *page) ask(post Post) {
 	g.fragments++
 	post(message.ReplicaID(g.source), &message.FetchHistory{
 		Subject: message.HistoryRecords, First: g.First, Last: g.Last, Offset: uint64(len(g.data)), NoBodies: g.noBodies,
@@ -66,7 +66,7 @@ func (r *Refiller) expire(page *page) {
 }
 
 // receiveRecords takes a fragment of the page from its source, and verifies the page once it is complete.
-func (r *Refiller) receiveRecords(page *page, answer *message.HistoryAnswer, post RefillPost) {
+func (r *Refiller) receiveRecords(page *page, answer *message.HistoryAnswer, post Post) {
 	switch {
 	case answer.Offset != uint64(len(page.data)):
 		return
@@ -170,7 +170,7 @@ func (r *Refiller) decode(page *page) (steps []archive.Step, err error) {
 }
 
 // askConfirmers counts the source's vote, and asks the other voters that hold some of the page for theirs.
-func (r *Refiller) askConfirmers(page *page, post RefillPost) {
+func (r *Refiller) askConfirmers(page *page, post Post) {
 	for i := range page.candidates {
 		c := &page.candidates[i]
 		c.digests = c.Marks()

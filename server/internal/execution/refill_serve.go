@@ -22,7 +22,7 @@ type outgoing struct {
 }
 
 // Serve answers a question from another replica.
-func (r *Refiller) Serve(from int, question *message.FetchHistory, post RefillPost) {
+func (r *Refiller) Serve(from int, question *message.FetchHistory, post Post) {
 	answer := &message.HistoryAnswer{Subject: question.Subject, Last: question.Last, Offset: question.Offset}
 	switch question.Subject {
 	case message.HistoryHoldings:
