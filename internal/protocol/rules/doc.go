@@ -58,7 +58,6 @@
 //	owners.go    the names of organisations
 //	leaving.go   replicas that wait for their removal
 //	rights.go    the narrow rights
-//	own_spaces.go the spaces of the organisations (since version 10)
 //	spaces.go    spaces
 //	version4.go  early commits (since version 4, like the following)
 //	grants.go    stricter rules for grants
@@ -71,5 +70,7 @@
 //	version10.go organisations that own their clients and spaces, floors, and the authors of changes (since version 10)
 //	endings.go   the endings of names such as erp@north (since version 10, like the following)
 //	own_clients.go the clients that an organisation manages itself
+//	own_spaces.go the spaces of the organisations
 //	version10_entries.go limits for pages of the state, which every replica then accepts
+//	rollback.go  the record of rollbacks, and the floor (under every version)
 package rules

@@ -7,7 +7,7 @@ import "strings"
 //
 // Since OwnClientsSince, an ending has at most one owner. An organisation owns its present name as an ending, and the
 // ending of every name that was ever granted to it, which is how it keeps its clients through a renaming. To list them,
-// the executor takes the endings of those grants, revoked or not, for which execution.OrganisationOf returns the
+// the executor takes the endings of those grants, revoked or not, for which Engine.OrganisationOf returns the
 // organisation, and adds its name in Owners. A former name under which no client was ever granted is free for another
 // organisation to take, so whatever lists it as an ending must drop it at the renaming or the removal.
 //

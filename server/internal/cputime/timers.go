@@ -59,7 +59,7 @@ type TimerTerms struct {
 	MaxRest int64
 }
 
-// An TimerAccount records what the timers have used. The zero value is ready to use.
+// A TimerAccount records what the timers have used. The zero value is ready to use.
 type TimerAccount struct {
 	own       budgets // own pays for batches without operations.
 	mixed     budgets // mixed pays for the others.

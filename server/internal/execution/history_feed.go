@@ -21,7 +21,7 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 	return e.PageUpTo(kind, from, e.lastN)
 }
 
-// PageUpTo is like Engine.Page, but treats the batches after last as if they had not been executed.
+// PageUpTo is like Page, but treats the batches after last as if they had not been executed.
 func (e *Engine) PageUpTo(kind feed.Kind, from feed.Position, last uint64) (feed.Page, bool) {
 	last = min(last, e.lastN)
 	if from.Batch > last {

@@ -17,15 +17,15 @@ import (
 	"github.com/pbft-go/pbft/server/internal/consensus"
 )
 
+// A Dissent receives one case of dissent, with an exhibit if signatures prove it. The exhibit does not name a key yet.
+type Dissent func(replica int, kind string, x *pbftv1.Exhibit)
+
 // A DissentDetector watches the messages that a replica receives, and reports the peers that have sent something which
 // no correct replica can have sent. It has no influence on the protocol. The replica and the simulator both use it.
 //
 // It compares only answers to the same question, so a peer that is slow, behind or restarted is never reported.
-
-// A Dissent receives one case of dissent, with an exhibit if signatures prove it. The exhibit does not name a key yet.
-type Dissent func(replica int, kind string, x *pbftv1.Exhibit)
-
-// A DissentDetector watches one epoch. Only the event loop may call Stepped, but any goroutine may call Reply.
+//
+// It serves one epoch. Only the event loop may call Stepped, but any goroutine may call Reply.
 type DissentDetector struct {
 	self    int
 	epoch   uint64

@@ -19,8 +19,8 @@ import (
 // reads the clock at most twice in an iteration of the event loop, and leaves out most batches while they follow each
 // other very quickly. Its size is bounded whatever the peers send, and a faulty peer cannot displace what was recorded
 // about the others.
-
-// A Tracer holds one replica's trace. Executed is called by the executor, and all other methods by the event loop.
+//
+// Executed is called by the executor, and all other methods by the event loop.
 type Tracer struct {
 	start time.Time     // start is the origin of all recorded times.
 	now   time.Duration // now is the last reading of the clock, which was taken during phase.

@@ -13,11 +13,6 @@ import (
 	"github.com/pbft-go/pbft/internal/base/files"
 )
 
-// A Player implements "pbftd program run", which plays a list of steps against a program, shows what happens, and
-// compares that with what the author expects.
-//
-// The output is itself a transcript, in which every result and event is expected. Saving it therefore makes a test.
-
 // Syntax describes the lines of a transcript.
 const Syntax = `  CLIENT: OPERATION           submit an operation; in double quotes, it may have escapes
   read CLIENT: OPERATION      send it as a read
@@ -48,7 +43,10 @@ const (
 	maxFile = 256 << 20
 )
 
-// A Player plays one transcript.
+// A Player implements "pbftd program run", which plays a list of steps against a program, shows what happens, and
+// compares that with what the author expects.
+//
+// The output is itself a transcript, in which every result and event is expected. Saving it therefore makes a test.
 type Player struct {
 	Sandbox *Sandbox
 	Out     io.Writer

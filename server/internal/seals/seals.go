@@ -61,7 +61,7 @@ func (m *Memory) latest(e *execution.Engine, n uint64) (Seal, bool) {
 	return later[len(later)-1], true
 }
 
-// CursorAfter is like execution.CursorAfter, but allows for the seals.
+// CursorAfter is like Engine.CursorAfter, but allows for the seals.
 func (m *Memory) CursorAfter(e *execution.Engine, n uint64) feed.Cursor {
 	c := e.CursorAfter(n)
 	if seal, ok := m.latest(e, n); ok && c.Stamped() {
@@ -70,7 +70,7 @@ func (m *Memory) CursorAfter(e *execution.Engine, n uint64) feed.Cursor {
 	return c
 }
 
-// Locate is like execution.Locate, but a cursor is also foreign if a seal may have changed what its follower has seen.
+// Locate is like Engine.Locate, but a cursor is also foreign if a seal may have changed what its follower has seen.
 func (m *Memory) Locate(e *execution.Engine, c feed.Cursor) feed.Standing {
 	n := c.Seen()
 	if !c.Stamped() || n > e.LastExecuted() {

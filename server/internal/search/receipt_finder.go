@@ -10,11 +10,6 @@ import (
 	"github.com/pbft-go/pbft/server/internal/cputime"
 )
 
-// A ReceiptFinder finds the batch that executed a request, once the client table has forgotten it.
-//
-// The history has no index on disk. Instead, every search adds the batches that it reads to a summary in memory, which
-// spares later searches from reading them. A replica that is never asked for an old receipt therefore pays nothing.
-
 const (
 	// A step ends once it has read stepBytes. Each batch counts as batchBytes more than its size.
 	stepBytes  = 512 << 10
@@ -30,7 +25,12 @@ type History interface {
 	Records(first, last uint64, bodies bool) iter.Seq[*archive.Record]
 }
 
-// A ReceiptFinder searches a history. It is safe for concurrent use.
+// A ReceiptFinder finds the batch that executed a request, once the client table has forgotten it.
+//
+// The history has no index on disk. Instead, every search adds the batches that it reads to a summary in memory, which
+// spares later searches from reading them. A replica that is never asked for an old receipt therefore pays nothing.
+//
+// It is safe for concurrent use.
 //
 // Callers take turns, one step at a time, so a caller gets no more time by searching for many requests at once. The
 // gateway's limits on the rate and the duration of calls bound the number of searches that wait.

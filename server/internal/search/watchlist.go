@@ -10,13 +10,6 @@ import (
 	"github.com/pbft-go/pbft/server/internal/cputime"
 )
 
-// A Watchlist remembers in which batches a feed had entries under the prefixes that followers have asked for
-// (docs/internals/mirror.md).
-//
-// A replica looks at each batch once, however many prefixes are watched. It can then hold a follower's question until
-// its prefix has news, and skip any number of quiet batches without reading them. The list is only a shortcut: for a
-// prefix or a batch that it does not cover, the replica reads the history.
-
 const (
 	// maxWatches bounds the prefixes of a list, at up to 2 KiB each. Further ones are not watched.
 	maxWatches = 4096
@@ -29,8 +22,14 @@ const (
 	keepFor = time.Minute
 )
 
-// A Watchlist holds the watched prefixes of one feed. The zero value is ready for use, and it is safe for concurrent
-// use.
+// A Watchlist remembers in which batches a feed had entries under the prefixes that followers have asked for
+// (docs/internals/mirror.md).
+//
+// A replica looks at each batch once, however many prefixes are watched. It can then hold a follower's question until
+// its prefix has news, and skip any number of quiet batches without reading them. The list is only a shortcut: for a
+// prefix or a batch that it does not cover, the replica reads the history.
+//
+// The zero value is ready for use, and it is safe for concurrent use.
 type Watchlist struct {
 	mu      sync.Mutex
 	watches []*watch       // watches is sorted by prefix.

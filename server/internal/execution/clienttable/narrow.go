@@ -7,9 +7,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// Earlier releases refuse a backup whose client table has rights that they do not know, but they accept any system
-// entry. A stored grant therefore lacks its narrow rights, which are kept in a system entry. In memory, a grant has all
-// its rights.
+// A stored grant lacks its narrow rights, which are kept in a system entry. That division is part of the replicated
+// state. In memory, a grant has all its rights.
 
 func narrowKey(name string) []byte { return append([]byte{'r'}, name...) }
 

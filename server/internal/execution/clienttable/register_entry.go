@@ -8,7 +8,7 @@ import (
 )
 
 // The register is stored as the only result of a dedicated entry. Checkpoints, saves, state transfers and backups
-// therefore carry it like any other result, and earlier releases can still verify a backup that contains it.
+// therefore carry it like any other result.
 
 // registerID is the client id of the register's entry. It is not valid UTF-8, so no client can use it or ask for its
 // result. It belongs to the name "admin", whose entries are never evicted.

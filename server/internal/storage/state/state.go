@@ -11,6 +11,7 @@
 //	room.go        disk space, and the scheduling of compactions
 //	options.go     Pebble's options
 //	tables.go      the file systems that Pebble is given
+//	markers.go     syncing a directory before Pebble changes its markers
 package state
 
 import (
