@@ -45,7 +45,7 @@ export interface AtomicResult {
   /**
    * For each step, the value of a get or the sum of an add, as text. The element is undefined for the other steps, and
    * for an absent key. The list itself is undefined if a late repeat has found the values gone. Reading it throws a
-   * ConfigError if a value is not UTF-8.
+   * TypeError if a value is not UTF-8.
    */
   values: (string | undefined)[] | undefined;
   /** The bytes of those values. */

@@ -24,7 +24,7 @@ export interface FeedEvent extends Item {
   readonly topic: string;
   /** The data, unless it was too large for the history. */
   readonly data: Uint8Array | undefined;
-  /** The data as text. Reading it throws a ConfigError if that is not UTF-8. */
+  /** The data as text. Reading it throws a TypeError if that is not UTF-8. */
   readonly text: string | undefined;
 }
 

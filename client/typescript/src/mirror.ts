@@ -29,7 +29,7 @@ export interface Reset {
   readonly reason: "new" | "other_cluster" | "other_prefix" | "other_history" | "trimmed";
 }
 
-/** A key has this value. Reading `value` throws a ConfigError if it is not UTF-8. */
+/** A key has this value. Reading `value` throws a TypeError if it is not UTF-8. */
 export interface Put {
   readonly type: "put";
   readonly key: string;

@@ -13,7 +13,7 @@ export const MAX_LISTED = 1000;
 /** The result of `Client.page`. */
 export interface Page {
   keys: string[];
-  /** Each key's value as text, if they were asked for. Reading this throws a ConfigError if one is not UTF-8. */
+  /** Each key's value as text, if they were asked for. Reading this throws a TypeError if one is not UTF-8. */
   values: string[];
   /** The bytes of those values. */
   valueBytes: Uint8Array[];

@@ -28,7 +28,7 @@ export class Reader {
   /** Answers a read. The advice is the message of the refusal if the operation would write. */
   async read(op: Uint8Array, check: boolean, signal: Signal, advice = USE_SUBMIT): Promise<Answer> {
     const application = this.cluster.config.stateMachine;
-    // This needs no quorum, nor replicas of any particular release.
+    // This needs no quorum.
     if (application === "kv" && isKvWrite(op)) throw notARead(application, advice);
 
     let answer;

@@ -22,7 +22,7 @@ export interface Receipt {
   readonly op: Uint8Array;
   /** The result, unless it is gone. See `beginning`. */
   readonly result: Uint8Array | undefined;
-  /** The result as text. Reading it throws a ConfigError if that is not UTF-8. */
+  /** The result as text. Reading it throws a TypeError if that is not UTF-8. */
   readonly text: string | undefined;
   /** The batch that executed the request. */
   readonly batch: number;
@@ -48,7 +48,7 @@ export interface Receipt {
 /** The verified result of a read. It reflects every write that was answered before the read began. */
 export interface Answer {
   readonly result: Uint8Array;
-  /** The result as text. Reading it throws a ConfigError if that is not UTF-8. */
+  /** The result as text. Reading it throws a TypeError if that is not UTF-8. */
   readonly text: string;
   /** A batch that a correct signer had executed. */
   readonly batch: number;
