@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// This file holds the edits that the manual's checklist for production asks every operator to make in pbft.yaml.
+// This file holds the edits that operators make in the pbft.yaml of their own hosts.
 
 // A chore is one change to the file on a replica's host.
 type chore string

@@ -19,7 +19,6 @@ const patience = 5 * time.Minute
 
 const (
 	exitOK      = 0
-	exitFailed  = 1
 	exitRefused = 8
 	exitWaiting = 10
 )

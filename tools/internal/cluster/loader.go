@@ -63,7 +63,6 @@ type Item struct {
 
 	Position, Resume   string
 	Client, Op, Result string
-	NoResult           bool `json:"no_result"`
 
 	Key, Value   string
 	Batch        uint64

@@ -114,7 +114,6 @@ func (op *operation) store(id pbftclient.RequestID) {
 // An item is an Item of the harness.
 type item struct {
 	Type, Position, Resume, Client, Op, Result string
-	NoResult                                   bool `json:"no_result"`
 	Key, Value, Mark, Reason                   string
 	Batch                                      uint64
 }
@@ -140,7 +139,7 @@ func (op *operation) followLog(ctx context.Context, c *pbftclient.Client) error 
 
 		op.yield(item{
 			Type: "entry", Position: e.Position.String(), Resume: e.Resume,
-			Client: e.Client, Op: string(e.Op), Result: string(e.Result), NoResult: e.NoResult,
+			Client: e.Client, Op: string(e.Op), Result: string(e.Result),
 		})
 	}
 	return errors.New("the feed has ended without an error")

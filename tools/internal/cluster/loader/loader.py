@@ -78,8 +78,8 @@ def log(client: Client, start: str) -> Iterator[Fields]:
         if isinstance(item, Gap):
             yield {"type": "gap", **place}
         else:
-            outcome: Fields = {"no_result": True} if item.result is None else {"result": item.result.decode()}
-            yield {"type": "entry", "client": item.client, "op": item.op.decode(), **place, **outcome}
+            result = (item.result or b"").decode()
+            yield {"type": "entry", "client": item.client, "op": item.op.decode(), "result": result, **place}
 
 
 def mirror(client: Client, prefix: str, mark: str) -> Iterator[Fields]:

@@ -84,8 +84,7 @@ async function* log(client: Client, from: string): AsyncGenerator<Fields> {
     if (item.type === "gap") {
       yield place;
     } else {
-      const outcome = item.result ? { result: decoder.decode(item.result) } : { no_result: true };
-      yield { client: item.client, op: decoder.decode(item.op), ...place, ...outcome };
+      yield { client: item.client, op: decoder.decode(item.op), result: decoder.decode(item.result), ...place };
     }
   }
 }
