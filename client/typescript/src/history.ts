@@ -5,6 +5,7 @@ import { concat, printable, toBytes, toText } from "./encoding.js";
 import { check, ConfigError } from "./errors.js";
 import { type Gap, type Page, PageState, parsePage, placeOf, type Position, type RawEntry, resume } from "./feed.js";
 import { otherHistory, type Pager, passGap, POSITION } from "./follow.js";
+import { encodeKey } from "./kv.js";
 import { MAX_KEY } from "./refusal.js";
 import { guardText } from "./text.js";
 
@@ -75,7 +76,7 @@ export async function* history(
   key: string | Uint8Array,
   from: string,
 ): AsyncGenerator<(Change | Gap | Progress | End)[], void> {
-  const wanted = toBytes(key);
+  const wanted = encodeKey(key);
   if (wanted.length > MAX_KEY) throw new ConfigError(`a key may have at most ${MAX_KEY} bytes, got ${wanted.length}`);
   let at = String(from) || "1.0";
   if (!POSITION.test(at)) {

@@ -14,7 +14,7 @@ const STOPS = new Map([
   ["atomic", ["MISMATCH", "BELOW_MIN"]],
 ]);
 /** An operation with any other field is not the store's. */
-const FIELDS = ["op", "key", "old", "new", "amount", "min", "ttl_seconds", "conditions", "steps"];
+const FIELDS = ["op", "key", "old", "new", "amount", "min", "from_floor", "ttl_seconds", "conditions", "steps"];
 
 /** Reports whether an application is the store, or may embed it. That is also so if its name is not known. */
 export function mayBeStore(application: string | undefined): boolean {

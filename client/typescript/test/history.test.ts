@@ -97,3 +97,12 @@ await test("only a server that cannot search is told to upgrade", async (t) => {
   await assert.rejects(search(fake, "k".repeat(1025)), ConfigError);
   await assert.rejects(search(fake, "k", "now"), ConfigError);
 });
+
+await test("a key that is not text is searched for as a list has returned it", async (t) => {
+  const fake = new FakeCluster(t);
+  const found = changes(BATCH + 1, [entry(4, "", "timer", "delete")]);
+  const respond = (call: Call) =>
+    answering(atob(call.op).endsWith(" a\xff") ? found : page(PageState.IDLE, BATCH + 1))(call);
+  fake.lie("WRITES", respond, ALL);
+  assert.deepEqual(await search(fake, "a\udcff"), ["delete,4.0,,,,timer,", `end ${BATCH}`]);
+});

@@ -11,7 +11,7 @@ _TEXT_GET = re.compile(b"get [^ ]{1,%d}" % MAX_KEY)
 # These are the statuses that stop each verb. A get or a delete has no condition, so even NOT_FOUND is a success there.
 _STOPS = {"cas": (b"MISMATCH", b"NOT_FOUND"), "add": (b"BELOW_MIN",), "atomic": (b"MISMATCH", b"BELOW_MIN")}
 # An operation with any other field is not the store's.
-_FIELDS = {"op", "key", "old", "new", "amount", "min", "ttl_seconds", "conditions", "steps"}
+_FIELDS = {"op", "key", "old", "new", "amount", "min", "from_floor", "ttl_seconds", "conditions", "steps"}
 
 
 def may_be_store(application: str) -> bool:
