@@ -170,3 +170,36 @@ func (r *running) holdLease(ttl int64) (release func()) {
 		renewing.Wait()
 	}
 }
+
+func TestAKeepAliveDoesNotWaitForOtherWritesToGather(t *testing.T) {
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		p := l.start()
+		p.want(200, "TTL", "/v3/lease/grant", `{"ID":7,"TTL":15}`)
+		put := func() { p.want(200, "revision", "/v3/kv/put", `{"key":"cw=="}`) }
+		for range 50 {
+			put()
+		}
+		for i := range 4 {
+			testport.Shape(t, l.Addr(i), testport.Link{Delay: 200 * time.Millisecond})
+		}
+
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		isSentAtOnce := func(call func()) bool {
+			time.Sleep(40 * time.Millisecond) // This ends any gathering.
+			before := testport.TrafficOf(t, l.Addr(0)).In
+			calls.Go(call)
+			time.Sleep(10 * time.Millisecond)
+			return testport.TrafficOf(t, l.Addr(0)).In > before
+		}
+		if !isSentAtOnce(put) || !isSentAtOnce(put) {
+			t.Error("one of the first two puts has waited")
+		}
+		if isSentAtOnce(put) {
+			t.Error("a put has not waited, although two were unanswered")
+		}
+		if !isSentAtOnce(func() { p.want(200, `"TTL":"15"`, "/v3/lease/keepalive", `{"ID":7}`) }) {
+			t.Error("a keep-alive has waited")
+		}
+	})
+}

@@ -335,6 +335,29 @@ func TestReceiptsAreSignedAtALimitedRate(t *testing.T) {
 	})
 }
 
+func TestOnlyProofsOfOldBatchesCountAgainstTheRateOfReceipts(t *testing.T) {
+	simulate(t, false, func(t *testing.T, p *simulatedPort) {
+		in := p.signed("alice", 0, nil)
+		if _, err := pbftv1.NewClientServiceClient(p.rpc("alice")).Submit(t.Context(), in); err != nil {
+			t.Fatal(err)
+		}
+
+		ctx := withKey(t.Context(), publicKeyOf("alice"))
+		for _, want := range []time.Duration{0, 2 * time.Second} {
+			began := time.Now()
+			for range 300 {
+				if n, err := p.server.batchOf(ctx, "alice", in.GetNumber()); n != 1 || err != nil {
+					t.Fatalf("got batch %d and %v, want batch 1", n, err)
+				}
+			}
+			if took := time.Since(began).Round(time.Second); took != want {
+				t.Errorf("300 calls took %v, want %v", took, want)
+			}
+			p.locked(func() { p.next += recentBatches })
+		}
+	})
+}
+
 func TestInvalidSignaturesAreAnsweredSlowlyAndEndAStream(t *testing.T) {
 	simulate(t, false, func(t *testing.T, p *simulatedPort) {
 		forged := p.signed("alice", 0, nil)
