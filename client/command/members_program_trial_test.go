@@ -140,8 +140,11 @@ func TestAnUpgradeThatWasLeftInAProgramDoesNotRunAgain(t *testing.T) {
 		}
 
 		r.wants(t, exitOK, "became active", "program", "propose", sourceFile(t, first+"\n"), "--force")
-		r.wants(t, exitOK, "became active", "program", "propose", sourceFile(t, first)) // a rollback
-		r.wants(t, exitOK, "became active", "program", "propose", sourceFile(t, first), "--language", "1")
+		rollback := []string{"program", "propose", sourceFile(t, first)}
+		for _, args := range [][]string{rollback, append(rollback, "--language", "1")} {
+			r.wants(t, exitApplication, "has been active before", args...)
+			r.wants(t, exitOK, "became active", append(args, "--force")...)
+		}
 		r.deploy(t, strings.Replace(first, "'x'", "'y'", 1))
 		if runs := r.want(t, exitOK, "get", "runs"); runs != "xxxxy" {
 			t.Errorf("the upgrades have left %q, want xxxxy", runs)

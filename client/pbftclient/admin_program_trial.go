@@ -52,7 +52,7 @@ type trial struct {
 }
 
 // Force lets a plan from [Client.PlanProgram] be applied although its program has failed the trial, could not be
-// tried, or repeats the active program's upgrade. Use it if the upgrade depends on something that will have changed by
+// tried, or repeats an upgrade that has run before. Use it if the upgrade depends on something that will have changed by
 // the last approval, or is safe to run again. The reason becomes a warning in Changes. Force does nothing to other
 // plans.
 func (p *Plan) Force() {
@@ -100,34 +100,29 @@ func (p *Plan) tryUpgrade(ctx context.Context, view *clusterview.View) {
 	}
 }
 
-// refuseRepeatedUpgrade gives the plan for a new file a refusal if that file still has the active program's upgrade.
-// The trial cannot notice that a conversion is applied twice.
+// refuseRepeatedUpgrade gives the plan for a program a refusal if its upgrade has run before. The trial cannot notice
+// that a conversion is applied twice.
 func (adm *admin) refuseRepeatedUpgrade(ctx context.Context, p *Plan, history *deployment.History) error {
 	d := p.Program
 	if d.Replaces == "" || program.LacksUpgrade(d.Source, d.Language) {
 		return nil
 	}
 
-	// A rollback and a change of the language deploy an old file on purpose.
-	if _, known := history.LanguageOf(d.SHA256); known {
-		p.Changes = append(p.Changes, "warning: this file has been active before, and its function upgrade will run again")
+	finding := "this file has been active before, and its function upgrade would convert the data again"
+	if _, known := history.LanguageOf(d.SHA256); !known {
+		active, err := adm.programSource(ctx, d.Replaces)
+		if err != nil || !program.SameUpgrade(d.Source, d.Language, active, history.Active().Language) {
+			return err
+		}
+		finding = "the function upgrade is the same as in the active program, and would convert the data again"
+	}
+
+	if p.refusal != nil { // Whoever overrides that refusal must learn of this one too.
+		p.Changes = append(p.Changes, "warning: "+finding)
 		return nil
 	}
-
-	active, err := adm.programSource(ctx, d.Replaces)
-	if err != nil {
-		return err
-	}
-
-	const finding = "the function upgrade is the same as in the active program, and would convert the data again"
-	switch {
-	case !program.SameUpgrade(d.Source, d.Language, active, history.Active().Language):
-	case p.refusal != nil: // Whoever overrides that refusal must learn of this one too.
-		p.Changes = append(p.Changes, "warning: "+finding)
-	default:
-		reason := "nothing was proposed, because " + finding + "; remove it, or use --force if it is safe to repeat"
-		p.refusal = failedTrial{error: &RejectedError{Reason: reason}, finding: finding}
-	}
+	reason := "nothing was proposed, because " + finding + "; remove it, or use --force if it is safe to repeat"
+	p.refusal = failedTrial{error: &RejectedError{Reason: reason}, finding: finding}
 	return nil
 }
 

@@ -155,7 +155,7 @@ func (c *consortium) propose(code int, source string, flags ...string) output {
 }
 
 func (c *consortium) deploy(source string) {
-	c.propose(exitOK, source)
+	c.propose(exitOK, source, "--force") // The tests return to programs whose upgrade is safe to repeat.
 	c.active = source
 }
 
