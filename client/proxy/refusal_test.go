@@ -146,14 +146,14 @@ func TestACallThatKnowsOfARefusalIsNotMerelyAccepted(t *testing.T) {
 	})
 }
 
-func TestARefusalStillGetsItsProof(t *testing.T) {
+func TestARefusalIsAnErrorThatHasItsProof(t *testing.T) {
 	runProxy(t, setUp{settings: "state_machine: kv", version: "8", routed: true}, func(t *testing.T, r *running) {
 		encode := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 		body := `{"prove":true,"op":"` + encode(unmet) + `"`
 		result := encode(`{"status":"MISMATCH","condition":0}`)
 
-		r.want(t, "POST", "/v1/submit", body+"}", "200 OK", `"receipt":{`, result)
-		r.want(t, "POST", "/v1/submit", body+`,"idempotency_key":"k"}`, "200 OK", `"receipt":{`, result)
-		r.want(t, "POST", "/v1/read", body+`,"nonce":"c2l4dGVlbiBieXRlcy4uLg=="}`, "200 OK", `"answer":{`, result)
+		r.want(t, "POST", "/v1/submit", body+"}", "412", `"receipt":{`, result)
+		r.want(t, "POST", "/v1/submit", body+`,"idempotency_key":"k"}`, "412", `"receipt":{`, result)
+		r.want(t, "POST", "/v1/read", body+`,"nonce":"c2l4dGVlbiBieXRlcy4uLg=="}`, "412", `"answer":{`, result)
 	})
 }

@@ -107,7 +107,7 @@ func (s *Server) AnswerOutcome(in *pbftv1.GetOutcomeRequest, v Verdict) *pbftv1.
 	out := &pbftv1.GetOutcomeResponse{
 		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), request.ShortSession(v.Session)), Number: in.GetNumber(),
 		Status: pbftv1.ReplyStatus(r.Status), N: r.N, Replicas: v.Replicas,
-		Final: &final, NumberOnly: &numberOnly, Result: r.Value, Tombstone: TombstoneOf(r),
+		Final: &final, NumberOnly: &numberOnly, Result: r.Value, Tombstone: tombstoneOf(r),
 	}
 	if r.Status == request.StatusOK && r.Tombstone {
 		out.Warning = new(idempotency.ExplainGone)

@@ -32,7 +32,7 @@ var ErrNotARead = status.Error(codes.FailedPrecondition,
 // Read answers a read-only operation.
 func (h Queries) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
 	out, err := h.s.checkAndRead(ctx, "op", in)
-	if err == nil && !in.GetProve() && h.s.refuses(in.GetOp(), out.GetResult()) {
+	if err == nil && h.s.refuses(in.GetOp(), out.GetResult()) {
 		return nil, h.s.errRefusedRead(ctx, in.GetOp(), out.GetResult(), out)
 	}
 	return out, err

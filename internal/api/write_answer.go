@@ -44,12 +44,6 @@ func (s *Server) AnswerOrder(
 		}, nil
 	}
 
-	// The receipt comes from the history, which may have a result that the client table has dropped.
-	if e.Result.Tombstone && e.Receipt != nil && e.Receipt.GetTombstone() == nil {
-		e.Result = signedanswer.ResultIn(e.Receipt)
-		e.Beginning = nil
-	}
-
 	s.judge(w.GetOp(), e)
 	if e.isBlank() {
 		return nil, errResultGone(e)
@@ -91,16 +85,15 @@ func (s *Server) AnswerSubmit(ctx context.Context, w *Write, e *Execution, err e
 		return nil, adviseRetry(ctx, err, w, w.SubmitRequest)
 	}
 
-	// A proof of the execution is worth having even without the result, and whoever verifies it sees the tombstone.
 	s.judge(w.GetOp(), e)
-	if e.isBlank() && !w.GetProve() {
+	if e.isBlank() && !s.judgesForItself(w) {
 		return nil, errResultGone(e)
 	}
 
 	out := &pbftv1.SubmitResponse{
 		Client: e.Client, Session: e.Session, Number: e.Result.Number, Status: pbftv1.ReplyStatus_REPLY_STATUS_OK,
 		N: e.Result.N, View: s.backend.View(), Replicas: e.Replicas,
-		Tombstone: TombstoneOf(&e.Result), ResultBeginning: e.Beginning,
+		Tombstone: tombstoneOf(&e.Result), ResultBeginning: e.Beginning,
 		Receipt: e.Receipt, Outcome: e.Outcome, Next: e.Next,
 	}
 	out.Result, _ = e.value()
@@ -113,10 +106,16 @@ func (s *Server) AnswerSubmit(ctx context.Context, w *Write, e *Execution, err e
 		out.Repeated = &e.Repeated
 	}
 
-	if e.refused && !w.GetProve() {
+	if e.refused && !s.judgesForItself(w) {
 		return nil, s.errRefusedWrite(ctx, w, e, out)
 	}
 	return out, nil
+}
+
+// judgesForItself reports whether a write is sent as the libraries send theirs. They believe no error of a single
+// server, so they need the proof of a refusal or of a tombstone as a success, and read the outcome from that.
+func (s *Server) judgesForItself(w *Write) bool {
+	return w.GetProve() && !w.Unnamed && (len(w.GetSignature()) > 0 || !s.backend.Config().Signed())
 }
 
 // nameFirstWrite adds a warning to the response to a repeat whose field id would not lead to the receipt.
@@ -150,8 +149,8 @@ func (s *Server) executedOrder(e *Execution) *pbftv1.OrderResponse {
 	return out
 }
 
-// TombstoneOf returns the tombstone of a result of which only the digest is left, and otherwise nil.
-func TombstoneOf(r *request.Result) *pbftv1.Tombstone {
+// tombstoneOf returns the tombstone of a result of which only the digest is left, and otherwise nil.
+func tombstoneOf(r *request.Result) *pbftv1.Tombstone {
 	if !r.Tombstone {
 		return nil
 	}
@@ -167,12 +166,20 @@ func textOrBase64(result []byte) (text, encoded *string) {
 	return text, encoded
 }
 
-// resultGone is the status of such a write for POST /request, and the reason in the ErrorInfo of errResultGone.
+// resultGone is the status in POST /request of a write whose result is gone, and the reason in errResultGone's details.
 const resultGone = "RESULT_GONE"
 
 // judge decides whether the application has refused a write, by what is left of its result. A write whose result the
 // replicas have not kept succeeds only if what is left shows that it was not refused.
-func (s *Server) judge(op []byte, e *Execution) { e.refused = s.refuses(op, e.left()) }
+func (s *Server) judge(op []byte, e *Execution) {
+	// The receipt comes from the history, which may have a result that the client table has dropped.
+	if e.Result.Tombstone && e.Receipt != nil && e.Receipt.GetTombstone() == nil {
+		e.Result = signedanswer.ResultIn(e.Receipt)
+		e.Beginning = nil
+	}
+
+	e.refused = s.refuses(op, e.left())
+}
 
 // isBlank reports whether nothing is left that could tell a refusal from a success.
 func (e *Execution) isBlank() bool { return e.Result.Tombstone && len(e.Beginning) == 0 }

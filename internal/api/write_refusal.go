@@ -19,8 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
-// This file turns an application's refusal into an error, for the calls of replicas and proxies alike. Submit and Read
-// are exempt if they ask for a proof, because a refusal is worth proving, and their callers judge the verified result.
+// This file turns an application's refusal into an error, for the calls of replicas and proxies alike.
 
 // statusRefused is the status of a refusal in JSON, and the reason in its ErrorInfo.
 const statusRefused = "REFUSED"

@@ -63,11 +63,45 @@ func TestOnlyASignatureThatCountsMustCoverTheKey(t *testing.T) {
 	}
 }
 
-func TestAProvedOrderTakesAMissingResultFromItsReceipt(t *testing.T) {
+func TestOnlyAClientThatVerifiesIsLeftToJudgeARefusal(t *testing.T) {
+	for what, c := range map[string]struct {
+		in      *pbftv1.SubmitRequest
+		keys    bool
+		succeed bool
+	}{
+		"a library with a key":    {&pbftv1.SubmitRequest{Client: "c", Signature: []byte("s"), Prove: new(true)}, true, true},
+		"a library without a key": {&pbftv1.SubmitRequest{Client: "c", Prove: new(true)}, false, true},
+		"a caller of a proxy":     {&pbftv1.SubmitRequest{Client: "c", Prove: new(true)}, true, false},
+		"an unnamed caller":       {&pbftv1.SubmitRequest{Prove: new(true)}, false, false},
+		"a call without a proof":  {&pbftv1.SubmitRequest{Client: "c", Signature: []byte("s")}, true, false},
+	} {
+		p := start(t, Options{}, func(cfg *config.Config) {
+			if c.keys {
+				cfg.ClientAuth = config.Signature
+			}
+		})
+		for _, result := range []request.Result{{Value: []byte("ERROR no")}, {Tombstone: true}} {
+			w := &Write{SubmitRequest: c.in, Unnamed: c.in.GetClient() == ""}
+			if _, err := p.AnswerSubmit(t.Context(), w, &Execution{Result: result}, nil); (err == nil) != c.succeed {
+				t.Errorf("%s got %v for the result %q", what, err, result.Value)
+			}
+		}
+	}
+}
+
+func TestAProvedWriteTakesAMissingResultFromItsReceipt(t *testing.T) {
 	w := &Write{SubmitRequest: new(pbftv1.SubmitRequest)}
-	e := &Execution{Result: request.Result{Tombstone: true}, Receipt: &pbftv1.Receipt{Result: []byte("r")}}
-	out, err := start(t, Options{}).AnswerOrder(t.Context(), new(pbftv1.OrderRequest), w, e, nil)
-	if out.GetResult() != "r" || out.GetReceipt() == nil {
-		t.Errorf("got %v and %v, want the result and the receipt", out, err)
+	p := start(t, Options{})
+	dropped := func() *Execution {
+		return &Execution{Result: request.Result{Tombstone: true}, Receipt: &pbftv1.Receipt{Result: []byte("r")}}
+	}
+
+	ordered, err := p.AnswerOrder(t.Context(), new(pbftv1.OrderRequest), w, dropped(), nil)
+	if ordered.GetResult() != "r" || ordered.GetReceipt() == nil {
+		t.Errorf("Order gave %v and %v, want the result and the receipt", ordered, err)
+	}
+	submitted, err := p.AnswerSubmit(t.Context(), w, dropped(), nil)
+	if string(submitted.GetResult()) != "r" || submitted.GetReceipt() == nil {
+		t.Errorf("Submit gave %v and %v, want the result and the receipt", submitted, err)
 	}
 }

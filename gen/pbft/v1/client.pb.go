@@ -320,8 +320,8 @@ type SubmitResponse struct {
 	// The result. If it is gone, this field is empty, unless result_beginning shows an error. It then
 	// holds that beginning, and a remark that the rest is gone.
 	Result []byte `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
-	// Set if the request was executed, but the replicas no longer keep its result. Unless the request
-	// has asked for a proof, it comes with a result_beginning.
+	// Set if the request was executed, but the replicas no longer keep its result. It comes with a
+	// result_beginning, unless the client must judge the receipt itself, as Submit describes.
 	Tombstone *Tombstone `protobuf:"bytes,8,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	// The indexes of the replicas that agreed. A proxy leaves this empty.
 	Replicas []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`

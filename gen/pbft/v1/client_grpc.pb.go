@@ -40,11 +40,14 @@ type ClientServiceClient interface {
 	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
 	// same call can be repeated until it is answered (docs/api.md#retries).
 	//
-	// If the application refuses the operation, a call without prove fails with FAILED_PRECONDITION
-	// and the reason REFUSED. The metadata of that ErrorInfo holds client, number and n, any
-	// idempotency_key and repeated, and the first 1024 bytes of the result as result or result_base64.
-	// If those are not all, it has result_size too, and GetOutcome returns the whole result. Over
-	// HTTP, the status is 412, and the error also has the fields of the response.
+	// If the application refuses the operation, the call fails with FAILED_PRECONDITION and the reason
+	// REFUSED. The metadata of that ErrorInfo holds client, number and n, any idempotency_key and
+	// repeated, and the first 1024 bytes of the result as result or result_base64. If those are not
+	// all, it has result_size too, and GetOutcome returns the whole result. Over HTTP, the status is
+	// 412, and the error also has the fields of the response.
+	//
+	// Only a client that signs its own request and sets prove gets a success, and must judge the
+	// result in the receipt. If clients have no keys, naming the client replaces the signature.
 	//
 	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, which
 	// is then 424 over HTTP, the trailers pbft-client, pbft-number, pbft-session and pbft-since hold
@@ -130,11 +133,14 @@ type ClientServiceServer interface {
 	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
 	// same call can be repeated until it is answered (docs/api.md#retries).
 	//
-	// If the application refuses the operation, a call without prove fails with FAILED_PRECONDITION
-	// and the reason REFUSED. The metadata of that ErrorInfo holds client, number and n, any
-	// idempotency_key and repeated, and the first 1024 bytes of the result as result or result_base64.
-	// If those are not all, it has result_size too, and GetOutcome returns the whole result. Over
-	// HTTP, the status is 412, and the error also has the fields of the response.
+	// If the application refuses the operation, the call fails with FAILED_PRECONDITION and the reason
+	// REFUSED. The metadata of that ErrorInfo holds client, number and n, any idempotency_key and
+	// repeated, and the first 1024 bytes of the result as result or result_base64. If those are not
+	// all, it has result_size too, and GetOutcome returns the whole result. Over HTTP, the status is
+	// 412, and the error also has the fields of the response.
+	//
+	// Only a client that signs its own request and sets prove gets a success, and must judge the
+	// result in the receipt. If clients have no keys, naming the client replaces the signature.
 	//
 	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, which
 	// is then 424 over HTTP, the trailers pbft-client, pbft-number, pbft-session and pbft-since hold

@@ -91,8 +91,8 @@ type ClusterServiceClient interface {
 	// the same right as for Mirror. FAILED_PRECONDITION means that the application has no such entries.
 	ListEntries(ctx context.Context, in *ListEntriesRequest, opts ...grpc.CallOption) (*ListEntriesResponse, error)
 	// Mirror streams the entries under a prefix, and then every put and delete. A replica sends its own
-	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
-	// FAILED_PRECONDITION means that the application cannot be mirrored.
+	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right,
+	// or for kv the query right. FAILED_PRECONDITION means that the application cannot be mirrored.
 	Mirror(ctx context.Context, in *MirrorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MirrorResponse], error)
 	// KeyHistory streams the changes of one entry with their authors, oldest first, and ends. A replica
 	// sends its own version, and "pbft serve" only what f+1 replicas confirm. The caller needs the history
@@ -344,8 +344,8 @@ type ClusterServiceServer interface {
 	// the same right as for Mirror. FAILED_PRECONDITION means that the application has no such entries.
 	ListEntries(context.Context, *ListEntriesRequest) (*ListEntriesResponse, error)
 	// Mirror streams the entries under a prefix, and then every put and delete. A replica sends its own
-	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
-	// FAILED_PRECONDITION means that the application cannot be mirrored.
+	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right,
+	// or for kv the query right. FAILED_PRECONDITION means that the application cannot be mirrored.
 	Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error
 	// KeyHistory streams the changes of one entry with their authors, oldest first, and ends. A replica
 	// sends its own version, and "pbft serve" only what f+1 replicas confirm. The caller needs the history

@@ -37,8 +37,9 @@ type ReadServiceClient interface {
 	// An operation that would write is refused with FAILED_PRECONDITION. A read that needs the time is
 	// ordered as a read, except by a replica whose clients have keys, which fails with the same code.
 	//
-	// If the application refuses the read, a call without prove fails as in ClientService.Submit, with
-	// the reason REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR.
+	// If the application refuses the read, the call fails as in ClientService.Submit, with the reason
+	// REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR. To prove
+	// a refusal over gRPC, call Prove.
 	//
 	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/api.md
 	// describes the reads of applications that have not opted in.
@@ -76,8 +77,9 @@ type ReadServiceServer interface {
 	// An operation that would write is refused with FAILED_PRECONDITION. A read that needs the time is
 	// ordered as a read, except by a replica whose clients have keys, which fails with the same code.
 	//
-	// If the application refuses the read, a call without prove fails as in ClientService.Submit, with
-	// the reason REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR.
+	// If the application refuses the read, the call fails as in ClientService.Submit, with the reason
+	// REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR. To prove
+	// a refusal over gRPC, call Prove.
 	//
 	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/api.md
 	// describes the reads of applications that have not opted in.
