@@ -40,8 +40,8 @@ it reads standard input. It needs an administrator's key.
 If the program has a function upgrade, the replicas first try that on their current
 state, and undo its changes. If it fails, nothing is proposed. --dry-run does the same,
 and shows the difference from the active program. An upgrade would convert the data twice
-if it is the same as the active program's, or if its file has been active before, so
-nothing is proposed then either.
+if it is the same as that of the active program or a recent one, or if its file has
+been active before, so nothing is proposed then either.
 
 Once admin_quorum administrators have approved, the replicas run upgrade again, and keep
 its changes. If it fails then, the old program and its data stay. The command that gives

@@ -145,7 +145,11 @@ func TestAnUpgradeThatWasLeftInAProgramDoesNotRunAgain(t *testing.T) {
 			r.wants(t, exitApplication, "has been active before", args...)
 			r.wants(t, exitOK, "became active", append(args, "--force")...)
 		}
-		r.deploy(t, strings.Replace(first, "'x'", "'y'", 1))
+		second := strings.Replace(first, "'x'", "'y'", 1)
+		r.deploy(t, second)
+		r.wants(t, exitApplication, "already active", "program", "propose", sourceFile(t, second))
+		r.deploy(t, shelfProgram)
+		r.wants(t, exitApplication, "the earlier program", "program", "propose", sourceFile(t, "# a fix\n"+first))
 		if runs := r.want(t, exitOK, "get", "runs"); runs != "xxxxy" {
 			t.Errorf("the upgrades have left %q, want xxxxy", runs)
 		}

@@ -104,26 +104,63 @@ func (p *Plan) tryUpgrade(ctx context.Context, view *clusterview.View) {
 // that a conversion is applied twice.
 func (adm *admin) refuseRepeatedUpgrade(ctx context.Context, p *Plan, history *deployment.History) error {
 	d := p.Program
-	if d.Replaces == "" || program.LacksUpgrade(d.Source, d.Language) {
+	isActive := history.Active() == deployment.Activation{Name: d.SHA256, Language: d.Language} // The cluster says so.
+	if d.Replaces == "" || isActive || program.LacksUpgrade(d.Source, d.Language) {
 		return nil
 	}
 
-	finding := "this file has been active before, and its function upgrade would convert the data again"
-	if _, known := history.LanguageOf(d.SHA256); !known {
-		active, err := adm.programSource(ctx, d.Replaces)
-		if err != nil || !program.SameUpgrade(d.Source, d.Language, active, history.Active().Language) {
-			return err
-		}
-		finding = "the function upgrade is the same as in the active program, and would convert the data again"
+	finding, err := adm.findRepeatedUpgrade(ctx, p, history)
+	if finding == "" {
+		return err
 	}
 
 	if p.refusal != nil { // Whoever overrides that refusal must learn of this one too.
 		p.Changes = append(p.Changes, "warning: "+finding)
 		return nil
 	}
-	reason := "nothing was proposed, because " + finding + "; remove it, or use --force if it is safe to repeat"
+	reason := "nothing was proposed, because " + finding +
+		"; remove the function, or use --force if it is safe to repeat"
 	p.refusal = failedTrial{error: &RejectedError{Reason: reason}, finding: finding}
 	return nil
+}
+
+// An earlier source may have left the history, and a faulty replica may keep silent about that. These bound the search.
+const (
+	maxCompared     = 10
+	comparePatience = 5 * time.Second
+)
+
+// findRepeatedUpgrade says where the upgrade of a plan's program has run before, or returns "". It adds a warning to
+// the plan if a recent program's source is missing.
+func (adm *admin) findRepeatedUpgrade(ctx context.Context, p *Plan, history *deployment.History) (string, error) {
+	d := p.Program
+	if _, known := history.LanguageOf(d.SHA256); known {
+		return "this file has been active before, and its function upgrade would convert the data again", nil
+	}
+
+	const finding = "the function upgrade is the same as in %s, and would convert the data again"
+	active, err := adm.programSource(ctx, d.Replaces)
+	if err != nil {
+		return "", err
+	}
+	if program.SameUpgrade(d.Source, d.Language, active, history.Active().Language) {
+		return fmt.Sprintf(finding, "the active program"), nil
+	}
+
+	search, cancel := context.WithTimeout(ctx, comparePatience)
+	defer cancel()
+	for _, earlier := range history.Replaced(maxCompared) {
+		name := "the earlier program " + earlier.Name
+		source, err := adm.programSource(search, earlier.Name)
+		if err != nil {
+			p.Changes = append(p.Changes, "warning: the function upgrade could not be compared with that of "+name)
+			return "", context.Cause(ctx)
+		}
+		if program.SameUpgrade(d.Source, d.Language, source, earlier.Language) {
+			return fmt.Sprintf(finding, name), nil
+		}
+	}
+	return "", nil
 }
 
 // warnOfUpgrade adds a warning to the approval of a program, unless f+1 replicas say that it would become active now.

@@ -119,7 +119,8 @@ func (b served) fillDraft(draft *gateway.Draft, question *message.FetchSignature
 		}
 		if !ok {
 			return status.Error(codes.FailedPrecondition, "the operation cannot be answered without ordering, because it "+
-				`asks for the time or a seed, or writes: read it with "pbft submit --read", a library or the proxy`)
+				`asks for the time or a seed, writes, or is malformed: read it with "pbft submit --read", a library, or a `+
+				"proxy's /read; to prove it, send it to /v1/submit with the kind REQUEST_KIND_READ")
 		}
 		b.setAnswer(draft, question, caller, bytes.Clone(result))
 	case pbftv1.Subject_SUBJECT_NUMBERS:

@@ -45,6 +45,14 @@ func (h *History) Active() Activation {
 	return h.activations[len(h.activations)-1]
 }
 
+// Replaced returns up to limit activations before the latest one, newest first.
+func (h *History) Replaced(limit int) []Activation {
+	end := max(len(h.activations)-1, 0)
+	replaced := slices.Clone(h.activations[max(end-limit, 0):end])
+	slices.Reverse(replaced)
+	return replaced
+}
+
 // LanguageOf returns the language in which the named program last ran, and reports whether it has ever been active.
 func (h *History) LanguageOf(name string) (language uint64, ok bool) {
 	for _, a := range slices.Backward(h.activations) {
