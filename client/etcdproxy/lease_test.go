@@ -192,11 +192,10 @@ func TestAKeepAliveDoesNotWaitForOtherWritesToGather(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			return testport.TrafficOf(t, l.Addr(0)).In > before
 		}
-		if !isSentAtOnce(put) || !isSentAtOnce(put) {
-			t.Error("one of the first two puts has waited")
-		}
-		if isSentAtOnce(put) {
-			t.Error("a put has not waited, although two were unanswered")
+		for unanswered, want := range []bool{true, true, false} {
+			if got := isSentAtOnce(put); got != want {
+				t.Errorf("with %d puts unanswered, the next was sent at once: %v, want %v", unanswered, got, want)
+			}
 		}
 		if !isSentAtOnce(func() { p.want(200, `"TTL":"15"`, "/v3/lease/keepalive", `{"ID":7}`) }) {
 			t.Error("a keep-alive has waited")

@@ -52,8 +52,8 @@ type trial struct {
 }
 
 // Force lets a plan from [Client.PlanProgram] be applied although its program has failed the trial, could not be
-// tried, or repeats an upgrade that has run before. Use it if the upgrade depends on something that will have changed by
-// the last approval, or is safe to run again. The reason becomes a warning in Changes. Force does nothing to other
+// tried, or repeats an upgrade that has run before. Use it if the upgrade depends on something that will have changed
+// by the last approval, or is safe to run again. The reason becomes a warning in Changes. Force does nothing to other
 // plans.
 func (p *Plan) Force() {
 	if failed, ok := errors.AsType[failedTrial](p.refusal); ok {
