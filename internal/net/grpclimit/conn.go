@@ -125,13 +125,12 @@ func (c *Conn) mark() {
 	c.taken = 0
 }
 
-// age returns the age of the unread data in nanoseconds, or 0 if at most smallBytes are unread. The caller holds
-// c.mu.
-func (c *Conn) age() int64 {
+// age returns the age of the unread data, or 0 if at most smallBytes are unread. The caller holds c.mu.
+func (c *Conn) age() time.Duration {
 	if c.held <= smallBytes {
 		return 0
 	}
-	return max(int64(time.Since(c.since)), 1)
+	return time.Since(c.since)
 }
 
 // expire closes the connection if its unread data is older than arrivalTimeout.
@@ -139,14 +138,14 @@ func (c *Conn) expire() {
 	c.mu.Lock()
 	age := c.age()
 	c.mu.Unlock()
-	if age >= int64(arrivalTimeout) {
+	if age >= arrivalTimeout {
 		_ = c.Close()
 		return
 	}
 	c.all.mu.Lock()
 	defer c.all.mu.Unlock()
 	if _, open := c.all.conns[c]; open {
-		c.timer.Reset(arrivalTimeout - time.Duration(age))
+		c.timer.Reset(arrivalTimeout - age)
 	}
 }
 

@@ -93,6 +93,7 @@ type Limiter struct {
 	clients, strangers pool
 	buffered           bool
 	log                *oneport.RefusalLog
+	created            time.Time
 
 	mu    sync.Mutex // mu guards conns. It is locked before the mutex of any connection.
 	conns map[*Conn]struct{}
@@ -100,7 +101,10 @@ type Limiter struct {
 
 // New returns a Limiter without connections.
 func New(o Options) *Limiter {
-	l := &Limiter{buffered: o.Buffered, log: oneport.NewRefusalLog(o.Logger, time.Minute), conns: map[*Conn]struct{}{}}
+	l := &Limiter{
+		buffered: o.Buffered, log: oneport.NewRefusalLog(o.Logger, time.Minute), created: time.Now(),
+		conns: map[*Conn]struct{}{},
+	}
 	l.clients.init("clients", o.Clients)
 	l.strangers.init("strangers", o.Strangers)
 	return l

@@ -129,6 +129,29 @@ func TestTheConnectionWithTheOldestUnfinishedMessageIsClosed(t *testing.T) {
 	honest.echo(1)
 }
 
+// Examining the connections takes time, which must not make the one that is examined last seem to be the oldest.
+func TestTheOlderOfTwoMessagesGivesWayHoweverCloseTheyAre(t *testing.T) {
+	for range 20 { // The connections are examined in a random order.
+		p := start(t)
+		first, second := p.dribbler(t), p.dribbler(t)
+		first.begin(streamMethod, 100<<10)
+		second.begin(streamMethod, 100<<10)
+		now := time.Now()
+		for c := range p.openConns() {
+			c.mu.Lock()
+			c.since = now
+			if c.RemoteAddr().String() == first.LocalAddr().String() {
+				c.since = now.Add(-time.Nanosecond)
+			}
+			c.mu.Unlock()
+		}
+
+		p.limiter.clients.bytes.Add(maxBytes - 150<<10)
+		second.begin(streamMethod, -1)
+		first.closed()
+	}
+}
+
 func TestTheConnectionWithTheMostCallsIsClosed(t *testing.T) {
 	p := start(t)
 	honest, idle := p.session(t), p.dribbler(t)

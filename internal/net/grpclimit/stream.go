@@ -88,10 +88,11 @@ func (c *Conn) received(f frame) {
 		c.all.enforceUnsent(p)
 	}
 	c.all.enforce(p, &p.bytes, func(c *Conn) (weight, rank int64) {
-		if age := c.age(); age > 0 {
-			return int64(c.held), age
+		if c.held <= smallBytes {
+			return 0, 0
 		}
-		return 0, 0
+		// Ages would not be comparable, because the clock moves on from one connection to the next.
+		return int64(c.held), int64(c.all.created.Sub(c.since))
 	})
 }
 
