@@ -279,7 +279,7 @@ func New(o Options) (*Replica, error) {
 		return nil, err
 	}
 
-	if r.provisional && founding.IsFirstFile(r.file) {
+	if r.olderRules.found != nil || (r.provisional && founding.IsFirstFile(r.file)) {
 		r.keepPorts()
 	}
 	return r, nil
@@ -397,10 +397,10 @@ const flushTimeout = time.Second
 func (r *Replica) Run(ctx context.Context) error {
 	err := r.run(ctx)
 	if errors.Is(err, errOrderedToFound) {
-		return r.runAsFounder(ctx)
+		return r.runAgain(ctx, r.o.Config)
 	}
 	if older, ok := errors.AsType[olderRulesError](err); ok {
-		return r.runWithRules(ctx, older.version)
+		return r.runAgain(ctx, withRules(r.file, older.version))
 	}
 	return err
 }
@@ -441,6 +441,7 @@ func (r *Replica) run(ctx context.Context) error {
 		err = errors.New(*r.reason.Load())
 	case version := <-r.olderRules.found:
 		err = olderRulesError{version}
+		r.succeeded.Store(true)
 		r.log.Info("this replica has no data, and starts again", "reason", err)
 	case <-r.founder.ordered:
 		err = errOrderedToFound

@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"github.com/pbft-go/pbft/config"
 )
 
 // Every part of a replica is built for its configuration and its data. One that has never taken part has nothing to
@@ -14,28 +16,25 @@ import (
 // errOrderedToFound ends the run of a replica whose data directory has just got the founding mark.
 var errOrderedToFound = errors.New("it may now found its cluster")
 
-// runAgain runs a new replica in the place of this one, which has stopped without taking part.
-func runAgain(ctx context.Context, o Options) error {
-	next, err := New(o)
-	if err != nil {
-		return err
-	}
-	return next.Run(ctx)
-}
-
-// keepPorts lets a successor take over the ports of a replica that waits for an order to found its cluster. The
-// listeners may come from an embedding program, in which case they could not be opened again.
+// keepPorts lets a successor take over the ports of this replica. The listeners may come from an embedding program, in
+// which case they could not be opened again.
 func (r *Replica) keepPorts() {
 	r.o.PublicListener = newKeptPort(r.o.PublicListener, &r.succeeded)
 	r.o.PeerListener = newKeptPort(r.o.PeerListener, &r.succeeded)
 }
 
-// runAsFounder runs a new replica on the ports of this one.
-func (r *Replica) runAsFounder(ctx context.Context) error {
+// runAgain runs a new replica with the given file on the ports of this one, which has stopped without taking part.
+func (r *Replica) runAgain(ctx context.Context, file *config.Config) error {
 	o := r.o
+	o.Config = file
 	o.PublicListener = o.PublicListener.(*keptPort).multiListener
 	o.PeerListener = o.PeerListener.(*keptPort).multiListener
-	return runAgain(ctx, o)
+
+	next, err := New(o)
+	if err != nil {
+		return err
+	}
+	return next.Run(ctx)
 }
 
 // A keptPort is a listener whose port stays open after Close if there is a successor.

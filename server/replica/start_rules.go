@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 	"sync"
@@ -107,13 +106,4 @@ type olderRulesError struct{ version uint64 }
 
 func (e olderRulesError) Error() string {
 	return fmt.Sprintf("its cluster began with version %d of the rules", e.version)
-}
-
-// runWithRules runs a new replica under the given version of the rules.
-func (r *Replica) runWithRules(ctx context.Context, version uint64) error {
-	o := r.o
-	o.Config = withRules(r.file, version)
-	o.PublicListener = nil
-	o.PeerListener = nil
-	return runAgain(ctx, o)
 }

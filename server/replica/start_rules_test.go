@@ -2,8 +2,10 @@ package replica_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"regexp"
 	"strings"
@@ -23,7 +25,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica"
 )
 
-// A keylessLab is a cluster without keys whose replicas open their own ports, and share no directory.
+// A keylessLab is a cluster without keys whose replicas are given their listeners, and share no directory.
 type keylessLab struct {
 	t     *testing.T
 	text  string
@@ -61,7 +63,11 @@ func (l *keylessLab) start(line string, which ...int) {
 		file := l.file(line)
 		file.DataDir = l.dirs[i]
 		log := slog.New(slog.NewTextHandler(l.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-		r, err := replica.New(replica.Options{Config: file, Index: i, Logger: log.With("replica", i)})
+		public := testport.ListenOn(l.t, file.Nodes[i].Addr()).(*net.TCPListener)
+		peer := testport.ListenOn(l.t, file.Nodes[i].PeerAddr()).(*net.TCPListener)
+		r, err := replica.New(replica.Options{
+			Config: file, Index: i, Logger: log.With("replica", i), PublicListener: public, PeerListener: peer,
+		})
 		if err != nil {
 			l.t.Fatalf("replica %d failed to start: %v", i, err)
 		}
@@ -70,6 +76,9 @@ func (l *keylessLab) start(line string, which ...int) {
 		done := make(chan error, 1)
 		go func() { done <- r.Run(ctx) }()
 		l.stops[i] = func() {
+			if err := errors.Join(public.SetDeadline(time.Time{}), peer.SetDeadline(time.Time{})); err != nil {
+				l.t.Errorf("replica %d has given up its listeners: %v", i, err)
+			}
 			cancel()
 			if err := <-done; err != nil {
 				l.t.Errorf("replica %d has failed: %v", i, err)
