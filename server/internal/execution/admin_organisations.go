@@ -142,7 +142,9 @@ func (e *Engine) reassignClients(
 		if _, err := e.changeGrant(request.Grant{Name: g.Name}, "", n, limit, out); err == nil {
 			acts = append(acts, act) // The only possible refusal is that the name has been revoked already.
 		}
-		if e.recordOf(g.Name).own && renamed[owners[g.Name]] != "" { // The name's next holder must not grant it again.
+
+		// Whoever takes the organisation's name in this change must neither answer for its clients nor grant them again.
+		if e.guardsEndings() && renamed[owners[g.Name]] != "" {
 			e.setOwner(g.Name, rules.Nobody)
 		}
 	}

@@ -228,7 +228,9 @@ func (m *ownersModel) submitGrant(by, party int, name string, key int, op []byte
 	case !voted && (c.barred || (isAdmin && !c.own)):
 		m.t.Fatalf("%q was granted without the vote that it needs", name)
 	case !c.own:
-		if owner := m.partyCalled(m.OrganisationOf(name)); owner != noParty || m.terms.names[party] == "" {
+		// A name keeps its organisation while the settings omit all of them, and follows it once they are named again.
+		organisation := m.OrganisationOf(name)
+		if owner := m.partyCalled(organisation); owner != noParty || organisation == "" {
 			c.party = owner
 		}
 	}

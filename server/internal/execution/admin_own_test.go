@@ -266,6 +266,22 @@ func TestTheNextHolderOfANameDoesNotGetTheClientsThatHaveLeft(t *testing.T) {
 	l.want(l.amend(l.terms.with(map[int]string{4: "west"}), ""), "west is blocked by")
 }
 
+func TestTheNextHolderOfANameDoesNotAnswerForClientsThatAVoteHasGranted(t *testing.T) {
+	for way, change := range map[string]func(*league, terms) string{
+		"a vote": func(l *league, next terms) string { return l.amend(next, "west") },
+		"a seal": (*league).seal,
+	} {
+		l := newLeague(t, fourOrganisations(10))
+		l.admit(ofWest, "erp@coast", maySubmit, 1)
+
+		result := change(l, l.terms.with(map[int]string{ofWest: "-", ofEast: "west"}))
+		if got := l.OrganisationOf("erp@coast"); got != rules.Nobody {
+			t.Errorf("after %s (%s), the client of the organisation that has left belongs to %q", way, result, got)
+		}
+		l.want(l.amend(l.terms.with(map[int]string{ofEast: "coast"}), ""), "coast is blocked by")
+	}
+}
+
 func TestOmittingTheNamesFreesNoEnding(t *testing.T) {
 	named := fourOrganisations(10)
 	l := newLeague(t, named)

@@ -78,4 +78,7 @@ var ownClientMutations = []mutation{
 	{id: "m1618", what: "a plan cites no revision", pkg: "client/pbftclient/integration", scenario: "TestAPlanCannotUndoALaterChangeOfItsName", says: "want a rejection", patches: []patch{
 		{"client/pbftclient/admin_grants_plan.go", "found.vouched && hasRevisions(view)", "found.vouched && false"},
 	}},
+	{id: "m1619", what: "the clients of an organisation that leaves pass to whoever takes its name", scenario: "TestTheNextHolderOfANameDoesNotAnswerForClientsThatAVoteHasGranted", says: "that has left belongs to", patches: []patch{
+		{"server/internal/execution/admin_organisations.go", "if e.guardsEndings() && renamed[", "if false && renamed["},
+	}},
 }
