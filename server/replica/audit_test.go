@@ -49,6 +49,9 @@ func TestTimersRecoverAfterTheClocksWereAhead(t *testing.T) {
 			l := labOf(t, files, nodes, fmt.Sprintln(shortEpochs+"rules_version:", version))
 			first = cmp.Or(first, l)
 			l.file.DataDir, l.file.Admins, l.admin, l.settings = dir, first.file.Admins, first.admin, first.settings
+			if l == first { // The marks that labOf has made are in another directory.
+				l.mark(0, 1, 2, 3)
+			}
 			l.app = func(int) statemachine.StateMachine { return eggTimer{&fired} }
 			l.start(0, 1, 2, 3)
 			l.awaitVotes(0, 0, 1, 2, 3)
