@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,9 @@ func (b behindPort) Answer(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv
 	}
 
 	out, err := b.prove(ctx, in, batch)
+	if err != nil && signedanswer.IsReceipt(in.GetSubject()) {
+		err = cmp.Or(b.checkReceiptKept(ctx, string(in.GetOp()), in.GetNumber()), err)
+	}
 	if err != nil {
 		return nil, api.Unavailable(ctx, err)
 	}

@@ -75,6 +75,16 @@ func (s *Server) batchOf(ctx context.Context, client string, number uint64) (uin
 	return found.GetReceipt().GetN(), err
 }
 
+// checkReceiptKept returns an error if a request's batch has left the history for good. batchOf does not look there for
+// a recent batch, and the caller would otherwise keep asking for a proof that can never come.
+func (s *Server) checkReceiptKept(ctx context.Context, client string, number uint64) error {
+	_, err := handlers{Server: s}.GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: client, Number: number})
+	if status.Code(err) != codes.OutOfRange {
+		return nil
+	}
+	return err
+}
+
 // signsOutcomes reports whether the cluster signs SUBJECT_OUTCOME and SUBJECT_PROGRESS. A client without a key can be
 // forgotten, so none of its numbers is closed for good.
 func (s *Server) signsOutcomes() bool {

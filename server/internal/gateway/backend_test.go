@@ -54,6 +54,8 @@ type fake struct {
 	relayed int
 	asked   int
 	blamed  int
+
+	noReceipt error // noReceipt is why the history has no receipt for an executed request.
 }
 
 type executed struct {
@@ -237,7 +239,10 @@ func (f *fake) Receipt(_ context.Context, _, client string, number uint64) (*pbf
 	if r.Status != request.StatusOK {
 		return nil, r, nil
 	}
-	return &pbftv1.Receipt{Client: client, Number: number, N: r.N, Result: r.Value}, r, nil
+
+	var err error
+	f.locked(func() { err = f.noReceipt })
+	return &pbftv1.Receipt{Client: client, Number: number, N: r.N, Result: r.Value}, r, err
 }
 
 func (f *fake) AnswerReads(_ int, _ string, ops [][]byte, answer func(int, uint64, []byte, bool)) {

@@ -22,11 +22,13 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	reflection "google.golang.org/grpc/reflection/grpc_reflection_v1"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/api"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/internal/wire"
@@ -409,5 +411,24 @@ func TestALimitedNumberOfReadsWaitForAQuorum(t *testing.T) {
 		if got := fill("flood"); got != 3 {
 			t.Errorf("%d reads are waiting, want the 3 whose results fit into 64 MiB", got)
 		}
+	})
+}
+
+// Clients wait for as long as a replica is UNAVAILABLE, and a batch stays recent for as long as its cluster is idle.
+func TestAProofOfARecentBatchThatHasLeftTheHistoryIsRefusedForGood(t *testing.T) {
+	simulate(t, false, func(t *testing.T, p *simulatedPort) {
+		in := p.signed("alice", 0, nil)
+		if _, err := pbftv1.NewClientServiceClient(p.rpc("alice")).Submit(t.Context(), in); err != nil {
+			t.Fatal(err)
+		}
+
+		cluster := pbftv1.NewClusterServiceClient(p.rpc("alice"))
+		question := api.ReceiptQuestion(in, "alice", in.GetNumber())
+		_, err := cluster.Prove(t.Context(), question)
+		wantCode(t, err, codes.Unimplemented, "the fake backend") // While the batch is kept, the failure is passed on.
+
+		p.locked(func() { p.noReceipt = status.Error(codes.OutOfRange, "the batch is gone") })
+		_, err = cluster.Prove(t.Context(), question)
+		wantCode(t, err, codes.OutOfRange, "the batch is gone")
 	})
 }
