@@ -156,7 +156,7 @@ func TestOnlyTheRightAnswerToAPutInGRPCCounts(t *testing.T) {
 func TestTheLoadsThroughTheProxyHaveClustersOfTheirOwn(t *testing.T) {
 	first := shapesNamed("proxy")[0]
 	for _, s := range shapes {
-		if s.sameSystems(first) != strings.Contains(s.Name, "proxy") {
+		if s.sameSystems(first) != (strings.Contains(s.Name, "proxy") && !s.Large) { // Large loads run apart.
 			t.Errorf("%q is in the wrong set, or has the wrong name for --only", s.Name)
 		}
 	}

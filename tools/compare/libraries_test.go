@@ -37,7 +37,7 @@ func TestOnlyCallsThatEndDuringTheMeasurementCount(t *testing.T) {
 func TestTheLoadsThroughTheLibrariesHaveClustersOfTheirOwn(t *testing.T) {
 	first := shapesNamed("library")[0]
 	for _, s := range shapes {
-		if s.sameSystems(first) != strings.Contains(s.Name, "library") {
+		if s.sameSystems(first) != (strings.Contains(s.Name, "library") && !s.Large) { // Large loads run apart.
 			t.Errorf("%q is in the wrong set, or has the wrong name for --only", s.Name)
 		}
 	}
