@@ -43,14 +43,15 @@ func (b behindPort) Answer(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv
 
 	// The signers of a receipt are told which batch executed the request.
 	var batch uint64
+	var recent bool
 	if signedanswer.IsReceipt(in.GetSubject()) {
-		if batch, err = b.batchOf(ctx, string(in.GetOp()), in.GetNumber()); err != nil {
+		if batch, recent, err = b.batchOf(ctx, string(in.GetOp()), in.GetNumber()); err != nil {
 			return nil, err
 		}
 	}
 
 	out, err := b.prove(ctx, in, batch)
-	if err != nil && signedanswer.IsReceipt(in.GetSubject()) {
+	if err != nil && recent && status.Code(err) != codes.ResourceExhausted {
 		err = cmp.Or(b.checkReceiptKept(ctx, string(in.GetOp()), in.GetNumber()), err)
 	}
 	if err != nil {

@@ -61,22 +61,23 @@ func (a handlers) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) 
 	return &pbftv1.GetReceiptResponse{Receipt: receipt}, nil
 }
 
-// batchOf returns the batch that has executed a request, which the caller must be allowed to see.
-func (s *Server) batchOf(ctx context.Context, client string, number uint64) (uint64, error) {
+// batchOf returns the batch that has executed a request, which the caller must be allowed to see. It looks for the
+// batch in the history unless it is recent.
+func (s *Server) batchOf(ctx context.Context, client string, number uint64) (n uint64, recent bool, err error) {
 	// Lookup catches up if it must, as when the caller has had its result from faster replicas.
 	_, _, result, err := s.backend.Lookup(ctx, client, 0, number)
 	if err == nil && result.Status == request.StatusOK {
 		if _, _, last, err := s.backend.ClientInfo(ctx, ""); err == nil && last-result.N < recentBatches {
-			return result.N, nil
+			return result.N, true, nil
 		}
 	}
 
 	found, err := handlers{Server: s}.GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: client, Number: number})
-	return found.GetReceipt().GetN(), err
+	return found.GetReceipt().GetN(), false, err
 }
 
-// checkReceiptKept returns an error if a request's batch has left the history for good. batchOf does not look there for
-// a recent batch, and the caller would otherwise keep asking for a proof that can never come.
+// checkReceiptKept returns an error if a request's recent batch has left the history for good. The caller would
+// otherwise keep asking for a proof that can never come.
 func (s *Server) checkReceiptKept(ctx context.Context, client string, number uint64) error {
 	_, err := handlers{Server: s}.GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: client, Number: number})
 	if status.Code(err) != codes.OutOfRange {

@@ -348,7 +348,7 @@ func TestOnlyProofsOfOldBatchesCountAgainstTheRateOfReceipts(t *testing.T) {
 		for _, want := range []time.Duration{0, 2 * time.Second} {
 			began := time.Now()
 			for range 300 {
-				if n, err := p.server.batchOf(ctx, "alice", in.GetNumber()); n != 1 || err != nil {
+				if n, _, err := p.server.batchOf(ctx, "alice", in.GetNumber()); n != 1 || err != nil {
 					t.Fatalf("got batch %d and %v, want batch 1", n, err)
 				}
 			}
@@ -430,5 +430,24 @@ func TestAProofOfARecentBatchThatHasLeftTheHistoryIsRefusedForGood(t *testing.T)
 		p.locked(func() { p.noReceipt = status.Error(codes.OutOfRange, "the batch is gone") })
 		_, err = cluster.Prove(t.Context(), question)
 		wantCode(t, err, codes.OutOfRange, "the batch is gone")
+	})
+}
+
+func TestAFailedProofOfAnOldBatchCountsOnceAgainstTheRateOfReceipts(t *testing.T) {
+	simulate(t, false, func(t *testing.T, p *simulatedPort) {
+		in := p.signed("alice", 0, nil)
+		if _, err := pbftv1.NewClientServiceClient(p.rpc("alice")).Submit(t.Context(), in); err != nil {
+			t.Fatal(err)
+		}
+		p.locked(func() { p.next += recentBatches })
+
+		cluster, began := pbftv1.NewClusterServiceClient(p.rpc("alice")), time.Now()
+		for range 3 * maxReceipts {
+			_, err := cluster.Prove(t.Context(), api.ReceiptQuestion(in, "alice", in.GetNumber()))
+			wantCode(t, err, codes.Unimplemented, "the fake backend")
+		}
+		if took := time.Since(began).Round(time.Second); took != 2*time.Second {
+			t.Errorf("%d calls took %v, want 2s", 3*maxReceipts, took)
+		}
 	})
 }
