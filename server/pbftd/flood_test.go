@@ -59,12 +59,18 @@ type flood struct {
 	cheapFirst bool
 	lightOp    string // lightOp is what the light client sends, if not "0".
 	lightReads bool   // lightReads makes the light client read instead of write.
+
+	maxDelay time.Duration // maxDelay bounds the light client's mean delay, if not 60 ms.
 }
 
 var floods = []flood{
 	{name: "reads", op: "9ms", ids: 1, each: 500, reads: true},
 	{name: "ordered", op: "1ms", ids: 1, each: 480},
-	{name: "ordered-beside-a-reader", op: "1ms", ids: 1, each: 480, lightReads: true},
+	// The primary does not notice a reader that asks only the backups, so each read may wait for a whole group.
+	{
+		name: "ordered-beside-a-reader", op: "1ms", ids: 1, each: 480, lightReads: true,
+		maxDelay: request.MaxGroup * time.Millisecond,
+	},
 	{name: "many-ids", op: "9ms", ids: 15, each: 16},
 	{name: "cheap-first", op: "1ms", ids: 8, each: 512, cheapFirst: true},
 }
@@ -83,6 +89,21 @@ func TestALightClientWaitsBrieflyBesideAFlood(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAReaderThatAsksThePrimaryWaitsBrieflyBesideAFlood(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
+			replicatest.Options{Keys: true})
+		testport.Spread(t, c.Config.Nodes, 5*time.Millisecond)
+		c.StopReplica(3) // Every quorum now includes the primary.
+
+		f := flood{op: "1ms", ids: 1, each: 480, lightReads: true}
+		f.judge(t, c.Client("light"), c.Client("heavy"), func() {
+			must(c.AdminClient().Grant(t.Context(), pbftclient.Grant{Name: "heavy"}))
+		})
+	})
 }
 
 func TestABusyNameKeepsItsRateBesideALightOne(t *testing.T) {
@@ -177,7 +198,7 @@ func TestALongOperationCausesNoViewChange(t *testing.T) {
 }
 
 // BenchmarkBesideAFlood runs four replicas with keys as processes. It fails unless a client with one request at a time
-// is delayed by at most 60 ms on average, a revocation takes at most 2 s, and the primary stays. Use -benchtime 1x.
+// stays within the flood's maxDelay, a revocation takes at most 2 s, and the primary stays. Use -benchtime 1x.
 func BenchmarkBesideAFlood(b *testing.B) {
 	for _, f := range append(floods, flood{name: "proposals"}) {
 		b.Run(f.name, f.measure)
@@ -260,7 +281,7 @@ func (f flood) judge(t testing.TB, light, heavy *pbftclient.Client, revoke func(
 	t.Logf("the light client waited %v plus %v, and the revocation took %v; %d view changes", alone, delay, took, changes)
 
 	// Reads can be made to wait for the light client, but nothing overtakes a request that has been ordered.
-	most := 60 * time.Millisecond
+	most := cmp.Or(f.maxDelay, 60*time.Millisecond)
 	if f.reads {
 		most = alone
 	}
